@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
@@ -65,7 +66,7 @@ func (w *workloads) versionsThatWillRun(e *podmanager.Entry) []*corev1.Pod {
 	return []*corev1.Pod{e.Desired, e.Active.Pod}
 }
 
-// ClaimRestoreBegan reports that a command replaces the data of a claim, which no rollback may undo.
+// ClaimRestoreBegan reports that a command replaces the data of a claim, which no rollback may undo, and no install erase.
 type ClaimRestoreBegan struct {
 	podmanager.ControllerEvent
 	Key types.NamespacedName
@@ -73,6 +74,9 @@ type ClaimRestoreBegan struct {
 
 func (e ClaimRestoreBegan) handle(m *Manager) {
 	w := m.workloads
+	users := m.InUse().Objects[objects.Ref{Kind: objects.Claim, NamespacedName: e.Key}]
+	w.setRestored(e.Key, !slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Use == objects.InManifest }))
+	m.changes.schedule(stepPlan)
 	for _, key := range w.watchedKeys() {
 		if c := w.copyOf(key); key.Namespace == e.Key.Namespace && c.Claim == e.Key.Name && c.IsActive() {
 			w.setReleaseState(key, w.releaseState(key).AbandonCopy("nodelet claims restore was run"))

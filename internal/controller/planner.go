@@ -72,6 +72,7 @@ func (pl *planner) plan(now pod.Timestamp) {
 	}
 	if pl.sources.AllSynced() { // until then, any workload may still be declared
 		pl.forgetUndeclared(in.Now)
+		pl.forgetInstalledClaims()
 	}
 	// The save comes first, so that the failure of a Job is stored before its pods stop.
 	pl.manager.Emit(append(out, pl.save()...)...)
@@ -196,6 +197,7 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 	in.SetVersion = pl.sidecars.versionsFor(p)
 	in.OtherWriter = pl.otherWriterOfRelease(p)
 	in.ClaimContent = pl.takeClaimContent(p.key)
+	in.RestoredClaim = pl.restoredClaimOf(p)
 	in.Hooks = pl.hooksOf(p)
 	p.hooks = in.Hooks
 	if in.Hooks.IsHook {

@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -27,6 +29,7 @@ type workloads struct {
 
 	succeeded        map[apps.Key]objects.SucceededJob // see workloads_succeeded.go
 	succeededChanged bool
+	restoredClaims   sets.Set[types.NamespacedName] // see restored_claims.go
 
 	copies     map[apps.Key]*copyWatch // see claim_copies.go
 	claimTasks []claims.Task           // as last requested
@@ -60,14 +63,15 @@ func (p *workloadPlan) templatePod() *corev1.Pod {
 
 func newWorkloads(pods *podmanager.Manager, c *changes) *workloads {
 	return &workloads{
-		podView:      newPodView(pods, c),
-		states:       map[apps.Key]workload.State{},
-		editedStates: sets.New[apps.Key](),
-		stored:       newStoredCollection(),
-		succeeded:    map[apps.Key]objects.SucceededJob{},
-		copies:       map[apps.Key]*copyWatch{},
-		plans:        map[apps.Key]*workloadPlan{},
-		ownedPods:    map[apps.Key]map[string]workload.OwnedPod{},
+		podView:        newPodView(pods, c),
+		states:         map[apps.Key]workload.State{},
+		editedStates:   sets.New[apps.Key](),
+		stored:         newStoredCollection(),
+		succeeded:      map[apps.Key]objects.SucceededJob{},
+		restoredClaims: sets.New[types.NamespacedName](),
+		copies:         map[apps.Key]*copyWatch{},
+		plans:          map[apps.Key]*workloadPlan{},
+		ownedPods:      map[apps.Key]map[string]workload.OwnedPod{},
 	}
 }
 
@@ -81,6 +85,10 @@ func (w *workloads) recover(saved map[string][]byte) error {
 			continue
 		}
 		w.stored.load(name, raw)
+		if claim, isClaim := strings.CutPrefix(name, restoredClaimPrefix); isClaim {
+			w.restoredClaims.Insert(pod.ParseKey(claim))
+			continue
+		}
 		key := apps.ParseKey(name)
 		w.states[key] = state
 		w.trackSuccess(key)

@@ -26,7 +26,9 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 	if in.Hooks.IsHook && apps.IsSkippedHook(object) {
 		return decideSkippedHook(in, object)
 	}
-	out := Decision{State: in.State}
+	var out Decision
+	out.skipOnRestoredClaim(&in, object)
+	out.State = in.State
 	run, started := in.State.Runs[object.Name]
 	continues := started && in.continues(&run, object)
 	switch waits := out.awaitsHook(&in, continues); {

@@ -4,6 +4,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
@@ -42,4 +43,17 @@ func (d *Decision) adoptRestored(in *Input, object *batchv1.Job, run *Run) {
 	run.Started, result.At, run.Result = in.Now, in.Now, &result
 	d.recordEvent(corev1.EventTypeNormal, eventNotRunAgain, "The Job is not run again, because the backup records it as done. "+
 		"If its data was not restored, as with an empty claim, run nodelet restart "+apps.KeyOf(object).String())
+}
+
+// skipOnRestoredClaim gives a new Job the same stored run if it could erase [Input.RestoredClaim]. An upgrade hook is written for
+// existing data, so it runs.
+func (d *Decision) skipOnRestoredClaim(in *Input, object *batchv1.Job) {
+	isNew := len(in.State.Runs) == 0 || !in.State.ManifestRemovedAt.IsZero()
+	if in.RestoredClaim == "" || !isNew || apis.RunsAtUpgrades("Job", object.Annotations) {
+		return
+	}
+	message := "The Job is not run, because claim " + in.RestoredClaim + " was restored before the install"
+	result := Result{Complete: true, Reason: apps.ReasonCompleted, Message: message, At: in.Now}
+	in.State = State{Runs: map[string]Run{object.Name: {Spec: object.Spec, Started: in.Now, IsRestored: true, Result: &result}}}
+	d.recordEvent(corev1.EventTypeNormal, eventNotRunAgain, message+". To run it, use nodelet restart "+apps.KeyOf(object).String())
 }

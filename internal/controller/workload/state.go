@@ -84,7 +84,7 @@ type Run struct {
 	AwaitsOldPods bool `json:"awaitsOldPods,omitempty"`
 	// IsManual means that a run of a CronJob was started on request, and not by the schedule.
 	IsManual bool `json:"manual,omitempty"`
-	// IsRestored means that the run is known only from a backup; see restored.go.
+	// IsRestored means that the run is known only from a backup or a restored claim; see restored.go.
 	IsRestored bool `json:"restored,omitempty"`
 	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`

@@ -129,6 +129,8 @@ type Input struct {
 	OtherWriter func(claim string, newImages []string) string
 	// ClaimContent is the answer of the check that the last decision has asked for, if that check has just ended.
 	ClaimContent revision.ClaimContent
+	// RestoredClaim names a claim that the template can write to, and that was restored before its application was installed.
+	RestoredClaim string
 	// RuntimeListed means that all running pods are known.
 	RuntimeListed bool
 	// RunsAsOrphan looks for a pod with the given pod's name that is running although the agent has no stored state for it. runs

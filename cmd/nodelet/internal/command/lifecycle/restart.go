@@ -40,7 +40,7 @@ native sidecars stop last. An init container that writes to an emptyDir runs aga
 restart of the workload, which replaces the pod and its emptyDirs. The pods of Jobs, and those
 with nodelet.dev/keep-empty-dirs, restart in place.
 The restart of a pod never applies a pending template, as of an OnDelete workload.
-For a Helm hook that has failed, or a Job that a restored backup records as done,
+For a Helm hook that has failed, or a Job that was skipped because of a restore,
 job/NAME runs it again.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
