@@ -191,6 +191,10 @@ func (a api) RestartState(key types.NamespacedName) (state agentapi.RestartState
 // RestartWorkload implements server.Agent. The restart has the same availability limits as an update.
 func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error) {
 	key := apps.Key{Kind: kind, Namespace: namespace, Name: name}
+	builds, err := a.movedTags(ctx, key)
+	if err != nil {
+		return "", err
+	}
 	token = newToken()
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		o := m.Workload(key)
@@ -205,7 +209,10 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 		if why := workload.CannotRestart(o); why != "" && !canRunAgain {
 			return nil, agentapi.NewStatusError(http.StatusConflict, "%s %q cannot be restarted: %s", kind, name, why)
 		}
-		return controller.RestartWorkload{Key: key, Token: token}, nil
+		a.loop.releaseBuilds(pod.Origin(o), builds, func(hooksFollow bool) {
+			a.loop.Handle(controller.RestartWorkload{Key: key, Token: token, Rebuilt: len(builds) > 0, HooksFollow: hooksFollow})
+		})
+		return nil, nil
 	})
 }
 

@@ -2,13 +2,17 @@ package agent
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/release"
+	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/store"
 )
@@ -55,16 +59,36 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 	l.view.SetDelivery(&set)
 }
 
-// handleTagsChecked makes new builds a release. Their workload and its hooks must learn of it in one plan: the workload has to wait,
-// and the hooks have to get the builds.
 func (l *syncLoop) handleTagsChecked(e controller.TagsChecked) {
-	l.recordOutcomes()
 	origin, builds := l.controllers.NewBuilds(e)
+	l.releaseBuilds(origin, builds, func(hooksFollow bool) { e.HooksFollow = hooksFollow; l.Handle(e) })
+}
+
+// releaseBuilds makes new builds a release, and calls tell to pass them to their workload. The workload and its hooks must learn of
+// the release in one plan: the workload has to wait, and the hooks have to get the builds.
+func (l *syncLoop) releaseBuilds(origin string, builds map[string]string, tell func(hooksFollow bool)) {
+	l.recordOutcomes()
+	l.resumeReleases() // otherwise an install that has just succeeded would absorb the builds, and run no hook
 	withHooks := l.releases.AcceptBuilds(origin, builds, l.Now().Wall)
-	e.HooksFollow = len(withHooks) > 0
-	l.Handle(e)
+	tell(len(withHooks) > 0)
 	l.applyReleases(withHooks...)
 	l.resumeReleases()
+}
+
+// movedTags names the present build of each tag that differs from the build that a workload keeps. While an earlier restart waits for
+// its hooks, a tag that is back at the kept build has moved too.
+func (a api) movedTags(ctx context.Context, key apps.Key) (map[string]string, error) {
+	workloads, builds := a.Snapshot().Workloads, map[string]string{}
+	if i := slices.IndexFunc(workloads, func(w workload.Progress) bool { return w.Key == key }); i >= 0 {
+		for tag, kept := range workloads[i].State.Builds {
+			if id, err := a.client.ImageRef(ctx, tag); err != nil {
+				return nil, err
+			} else if id != "" && (id != kept.ImageID || workloads[i].State.Rebuilt) {
+				builds[tag] = fmt.Sprintf("%s (%.19s)", tag, id)
+			}
+		}
+	}
+	return builds, nil
 }
 
 // resumeReleases applies the changes that no longer wait for hooks.

@@ -48,7 +48,8 @@ func TestUpgradeKeepsTheWholeMachine(t *testing.T) {
 	for file, c := range map[string]struct {
 		// resumed has the releases whose interrupted step the agent repeats at once.
 		resumed map[string]releaseProgress
-		// unstable pods are crashing or wait for such a step, and due pods reach a retry or a deadline some minutes after the upgrade.
+		// unstable pods are crashing, wait for such a step or belong to a hook that is now skipped. due pods reach a retry or a deadline
+		// some minutes after the upgrade.
 		unstable, due []string
 		then          func(s *testAgent)
 	}{
@@ -65,7 +66,7 @@ func TestUpgradeKeepsTheWholeMachine(t *testing.T) {
 			unstable: []string{"copying-0", "restoring-0"}, due: []string{"restorable-0"},
 			then: requireClaimsStay,
 		},
-		"applications": {then: requireApplicationsStay},
+		"applications": {unstable: []string{"argo-skip-running-0"}, then: requireApplicationsStay},
 	} {
 		t.Run(file, func(t *testing.T) {
 			db, _, _ := openReleaseFixture(t, "v0.6.0", file)

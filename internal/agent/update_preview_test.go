@@ -68,8 +68,8 @@ func previewCases() map[string]previewCase {
 		"no copy, lower limit":       {set, copied, "limit main memory 64Mi", ""},
 
 		"request":                      {set, "env init config", request, ""},
-		"request, outdated init":       {set, "env init config", request + ", value b", "init has outdated values"},
-		"request, filled emptyDir":     {set, "mount init disk", request, "must stop last"},
+		"request, outdated init":       {set, "env init config", request + ", value b", ""},
+		"request, filled emptyDir":     {set, "mount init disk", request, "an init container must run again"},
 		"request, other sidecars":      {set, "label logs v2", request + ", sidecar-image NotUpdate", "another revision"},
 		"SidecarSet selects":           {set, "", "label logs v2", "is injected now"},
 		"SidecarSet deselects":         {set, "label logs v2", "label logs v1", "no longer injected"},

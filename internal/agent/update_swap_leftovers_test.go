@@ -193,10 +193,10 @@ func TestFailedRestartRunsNoInitContainerOnFilledEmptyDir(t *testing.T) {
 				VolumeMounts: []corev1.VolumeMount{{Name: "repo", MountPath: "/repo", ReadOnly: readOnly}},
 			}}
 			r.apply()
-			_, err := r.a.RestartWorkload(r.Context(), "Deployment", "shop", "web")
+			_, err := r.a.Restart(r.Context(), "shop", "web-0", nil) // the restart of the workload would replace a pod that has filled it
 			require.NoError(r, err)
 			r.advance(30 * time.Second)
-			require.Positive(r, r.collisions.Load())
+			require.Equal(r, !readOnly, r.collisions.Load() > 0, "only that pod restarts in place")
 			require.Equal(r, sandboxes, r.sandboxes())
 		})
 	}

@@ -82,9 +82,9 @@ func (r *webFixture) requestRestart() {
 func TestWhichRestartsGetANewSandbox(t *testing.T) {
 	needs.Long(t)
 	for setup, sandboxes := range map[string]int{
-		"netadmin main, regular proxy": 2, "netadmin proxy, image init 1, probe helper": 2, "netadmin init, regular proxy": 1,
-		"probe helper, regular proxy": 1, "probe helper": 2, "mount init disk ro": 2, "netadmin main, mount init disk, regular proxy": 2,
-		"netadmin main, annotate " + pod.KeepEmptyDirsAnnotation + " true": 1,
+		"netadmin main, regular proxy": 2, "netadmin proxy, image init 1, probe helper": 2, "netadmin init, regular proxy": 2,
+		"probe helper, regular proxy": 1, "probe helper": 2, "mount init disk ro": 2,
+		"image init 1, regular proxy": 2, "netadmin main, annotate " + pod.KeepEmptyDirsAnnotation + " true": 1,
 	} {
 		for name, disturb := range map[string]func(r *webFixture){
 			"undisturbed":   func(*webFixture) {},
@@ -218,16 +218,21 @@ func TestNativeSidecarIsNotSwappedTogetherWithItsProgram(t *testing.T) {
 	requireAction(t, newWebApp("StatefulSet"), func(*webFixture) {}, "image main 2, image proxy 2", "replace", "must stop after")
 }
 
-func TestRestartRunsInitContainerWithEditedValues(t *testing.T) {
-	needs.Long(t)
-	for setup, replaces := range map[string]bool{
-		"env init config": true, "env init secret": true, "mount init config": true, "image init 1, env main config": false,
-		"env init config, annotate " + pod.KeepEmptyDirsAnnotation + " true": false,
+func TestRestartRunsInitContainersAgain(t *testing.T) {
+	const keep = ", annotate " + pod.KeepEmptyDirsAnnotation + " true"
+	for setup, want := range map[string]struct{ runsAgain, keepsPod bool }{
+		"image init 1, env main config": {true, true}, "env init config": {true, true}, "env init secret": {true, true},
+		"mount init config": {true, true}, "mount init disk": {true, false}, "netadmin main, mount init disk": {true, false},
+		"env init config" + keep: {false, true}, "mount init disk" + keep: {false, true},
 	} {
 		withWebApp(t, newWebApp("StatefulSet").edit("regular proxy, "+setup), func(r *webFixture) {
-			require.NotEqual(r, "replace", r.actionsOf(r.restartWorkload)["web-0"], setup)
-			require.Empty(r, r.actions("value b"), setup)
-			require.Equal(r, replaces, r.actionsOf(r.restartWorkload)["web-0"] == "replace", setup)
+			for _, edit := range []string{"", "value b"} {
+				require.Empty(r, r.actions(edit), setup)
+				uid, id := r.uid("web-0"), r.getPod("web-0").Status.InitContainerStatuses[0].ContainerID
+				r.actionsOf(r.restartWorkload)
+				require.Equal(r, want.runsAgain, id != r.getPod("web-0").Status.InitContainerStatuses[0].ContainerID, setup)
+				require.Equal(r, want.keepsPod, uid == r.uid("web-0"), setup)
+			}
 		})
 	}
 }

@@ -54,7 +54,7 @@ func TestInstallSkipsTheJobsThatWriteToARestoredClaim(t *testing.T) {
 				b.restart()
 				b.setSeedOnClaim(form, false)
 				require.Empty(b, b.tasks())
-				require.Contains(b, b.running(), "web-0/main")
+				require.Contains(b, b.running(), "web-0 main")
 				require.Len(b, b.eventsWithReason("seed", "NotRunAgain"), 1)
 				b.restart()
 				require.Empty(b, b.tasks())

@@ -75,11 +75,37 @@ type ClaimRestoreBegan struct {
 func (e ClaimRestoreBegan) handle(m *Manager) {
 	w := m.workloads
 	users := m.InUse().Objects[objects.Ref{Kind: objects.Claim, NamespacedName: e.Key}]
-	w.setRestored(e.Key, !slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Use == objects.InManifest }))
-	m.changes.schedule(stepPlan)
+	if !slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Use == objects.InManifest }) {
+		w.stored.put(restoredMark(e.Key.Namespace, e.Key.Name), []byte("{}"))
+		m.pods.Emit(w.save()...)
+	}
 	for _, key := range w.watchedKeys() {
 		if c := w.copyOf(key); key.Namespace == e.Key.Namespace && c.Claim == e.Key.Name && c.IsActive() {
 			w.setReleaseState(key, w.releaseState(key).AbandonCopy("nodelet claims restore was run"))
+		}
+	}
+}
+
+// restoredMark names the stored entry of a claim that was restored before its application was installed. It is among the workloads'
+// states, so that one save records the skipped Jobs and drops the entry.
+func restoredMark(namespace, claim string) string { return namespace + "/restored-claim/" + claim }
+
+// restoredClaimOf returns a claim with a restoredMark that a pod can write to, or that it mounts if orReads is set.
+func (w *workloads) restoredClaimOf(p *corev1.Pod, orReads bool) (name string) {
+	for _, v := range p.Spec.Volumes {
+		c := v.PersistentVolumeClaim
+		if c != nil && w.stored.desired[restoredMark(p.Namespace, c.ClaimName)] != nil && (orReads || canWrite(p, c.ClaimName)) {
+			return c.ClaimName
+		}
+	}
+	return ""
+}
+
+// dropRestoredMarks ends the protection of the claims that a workload has begun to use. A Job that only reads a claim does not count.
+func (w *workloads) dropRestoredMarks(decided []apps.Key) {
+	for _, key := range decided {
+		for _, i := range w.podsOf(key) {
+			w.stored.drop(restoredMark(key.Namespace, w.restoredClaimOf(i.Desired, !apps.RunsToCompletion(key.Kind))))
 		}
 	}
 }

@@ -33,6 +33,8 @@ type (
 		Key apps.Key
 		// Token identifies the request.
 		Token string
+		// Rebuilt becomes [workload.State.Rebuilt]. HooksFollow is as in [TagsChecked].
+		Rebuilt, HooksFollow bool
 	}
 	// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token identifies the request.
 	RestartSidecarSet struct {
@@ -99,8 +101,10 @@ func (e SidecarSetsSaved) handle(m *Manager) { m.sidecars.finishSave(e.Err) }
 func (e WorkloadsSaved) handle(m *Manager) { m.workloads.finishSave(e.Err, m.now) }
 
 func (e RestartWorkload) handle(m *Manager) {
-	m.workloads.restart(e.Key, e.Token)
-	m.changes.schedule(stepPlan)
+	m.workloads.restart(e)
+	if !e.HooksFollow {
+		m.changes.schedule(stepPlan)
+	}
 }
 
 func (e RestartSidecarSet) handle(m *Manager) { m.sidecars.restart(e.Name, e.Token, m.now) }

@@ -35,7 +35,9 @@ func (w *workloads) actionOf(desired *corev1.Pod) revision.Action {
 		return revision.Action{Directives: command.Directives}
 	}
 	rollout := w.states[owner].Rollout
-	return rollout.ActionFor(desired)
+	action := rollout.ActionFor(desired)
+	action.Directives.Builds = w.states[owner].Builds
+	return action
 }
 
 // HasServed reports whether some pod of the same workload has been available with this pod's revision. It implements

@@ -18,6 +18,8 @@ const DirectivesAnnotation = "nodelet.dev/pins"
 type Directives struct {
 	// Containers has the inputs for the next start of each pinned container. A pin alone restarts nothing.
 	Containers map[string]Inputs `json:"containers,omitempty"`
+	// Builds has the image of each tag for the pod's own containers that have no pin.
+	Builds map[string]Inputs `json:"builds,omitempty"`
 	// Mounted has the ConfigMap versions that the pod's volumes show. A container that must start from other versions
 	// gets its own copy of the volume.
 	Mounted ConfigVersions `json:"mounted,omitempty"`
@@ -52,7 +54,7 @@ func DirectivesOf(p *corev1.Pod) Directives {
 // WithDirectives returns a shallow copy of a pod with the given directives, or p itself if it has them.
 func WithDirectives(p *corev1.Pod, directives Directives) *corev1.Pod {
 	var text []byte
-	pinsInputs := len(directives.Containers) > 0 || directives.Mounted != "" || len(directives.Followed) > 0
+	pinsInputs := len(directives.Containers)+len(directives.Builds) > 0 || directives.Mounted != "" || len(directives.Followed) > 0
 	stopsContainers := len(directives.Outdated) > 0 || len(directives.Checks) > 0
 	marksPod := directives.Unproven || directives.NeedsCheck || directives.CopiedClaim != ""
 	if pinsInputs || stopsContainers || marksPod {
@@ -78,6 +80,15 @@ func WithoutDirectives(p *corev1.Pod) *corev1.Pod {
 
 // PinOf returns the inputs that a container must start from. They are zero if it follows today's tags and ConfigMaps.
 func PinOf(p *corev1.Pod, container string) Inputs { return DirectivesOf(p).Containers[container] }
+
+// PinnedImageOf returns the image that a container must start from. Its ImageID is "" if the container follows today's tag.
+func PinnedImageOf(p *corev1.Pod, c *corev1.Container) Inputs {
+	directives := DirectivesOf(p)
+	if pin := directives.Containers[c.Name]; pin.ImageID != "" || Injected(c) || c.ImagePullPolicy == corev1.PullAlways {
+		return pin
+	}
+	return directives.Builds[c.Image]
+}
 
 // PullPolicyOf returns the pull policy for the next start of a container. Only a scheduled check asks the registry for a
 // followed tag, so a restart neither deploys a build nor needs the registry.

@@ -35,7 +35,8 @@ type Application struct {
 	Digests map[string]string `json:"digests"`
 	// Images lists the images of the latest release, so that the next release can name the images that are new.
 	Images []string `json:"images,omitempty"`
-	// Builds has the name of the newest build of each followed tag. A tag that has gone back to its good build has no entry.
+	// Builds has the name of the newest build of each tag that a check or a restart has found moved. A followed tag that has gone
+	// back to its good build has no entry.
 	Builds map[string]string `json:"builds,omitempty"`
 	// Versions has the version of each workload and upgrade hook of the latest release, sorted. chooseHooks compares them with
 	// Passed to decide whether the release is an upgrade or a return.
@@ -134,7 +135,7 @@ func editsMoreThanWorkloads(manifest []objects.Object, previousDigests, digests 
 	})
 }
 
-// acceptBuilds records new builds of followed tags as a release, and reports whether any build is new. builds has the name of the
+// acceptBuilds records new builds of tags as a release, and reports whether any build is new. builds has the name of the
 // build by tag, or "" for a tag that has gone back to its good build. Several workloads may follow one tag, and report the same build.
 func (a *Application) acceptBuilds(builds map[string]string, now time.Time) (changed bool) {
 	var newImages []string

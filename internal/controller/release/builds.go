@@ -6,7 +6,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// AcceptBuilds records new builds of an origin's followed tags as a release; see [Application.Builds]. If that changes the objects
+// AcceptBuilds records new builds of an origin's tags as a release; see [Application.Builds]. If that changes the objects
 // in force, because hooks must run, it returns the new objects of the source.
 func (s *Stage) AcceptBuilds(origin string, builds map[string]string, now time.Time) (changed []objects.Set) {
 	app := s.apps[origin]

@@ -2,8 +2,8 @@
 // force while its Helm hooks run. The package is pure. Its [Stage] sits between the local sources and the other controllers.
 //
 // An application is one manifest file, or everything that comes from the manifest URL. A release is an accepted edit of that
-// manifest, or a new build of a tag that the application follows. This package does not roll anything back; package revision does
-// that, for each workload alone.
+// manifest, or a new build of a tag that the application follows, or that a restart finds. This package does not roll anything back;
+// package revision does that, for each workload alone.
 //
 // # The stages of an object
 //

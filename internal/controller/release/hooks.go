@@ -43,7 +43,10 @@ func (s *Stage) withHooks(set objects.Set, before []objects.Object) objects.Set 
 			put(&set, o)
 		}
 	}
-	set.UpgradeHooks = nil
+	set.UpgradeHooks, set.HookedOrigins = nil, map[string]bool{}
+	for origin, app := range s.apps {
+		set.HookedOrigins[origin] = len(app.hooks) > 0
+	}
 	for _, p := range set.Pods {
 		if isPodHook(p) {
 			s.runAsJob(&set, p, inForce[objects.RefOf(p)])

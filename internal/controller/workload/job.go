@@ -26,9 +26,8 @@ func decideJob(in Input, object *batchv1.Job) Decision {
 	if in.Hooks.IsHook && apps.IsSkippedHook(object) {
 		return decideSkippedHook(in, object)
 	}
-	var out Decision
+	out := Decision{State: in.State}
 	out.skipOnRestoredClaim(&in, object)
-	out.State = in.State
 	run, started := in.State.Runs[object.Name]
 	continues := started && in.continues(&run, object)
 	switch waits := out.awaitsHook(&in, continues); {

@@ -39,6 +39,7 @@ func decideReplicas(in Input) Decision {
 	// Step 1: Judge the revisions, and find the target.
 	r.abandonUnwantedCopy()
 	r.judgeRevisions()
+	r.keepBuilds()
 	r.chooseTarget()
 
 	// Step 2: Find the available pods.

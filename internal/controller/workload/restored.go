@@ -55,5 +55,6 @@ func (d *Decision) skipOnRestoredClaim(in *Input, object *batchv1.Job) {
 	message := "The Job is not run, because claim " + in.RestoredClaim + " was restored before the install"
 	result := Result{Complete: true, Reason: apps.ReasonCompleted, Message: message, At: in.Now}
 	in.State = State{Runs: map[string]Run{object.Name: {Spec: object.Spec, Started: in.Now, IsRestored: true, Result: &result}}}
+	d.State = in.State
 	d.recordEvent(corev1.EventTypeNormal, eventNotRunAgain, message+". To run it, use nodelet restart "+apps.KeyOf(object).String())
 }

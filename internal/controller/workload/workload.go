@@ -106,8 +106,10 @@ type Input struct {
 	// Values identifies the ConfigMap and Secret values that the manifest's template would read if a pod started now.
 	Values pod.Inputs
 	Hooks  Hooks
-	// HookBuilds is set for a Helm hook. It has the image builds that the workloads in the hook's manifest declare for their
-	// followed tags. The hook's pods get these builds by name, because the tag on the node refers to a build that has already
+	// HasUpgradeHooks means that the workload's manifest has a Job or a Pod that runs at upgrades.
+	HasUpgradeHooks bool
+	// HookBuilds is not set for an ordinary Job. It has the image builds that the workloads in the same manifest declare for their
+	// followed tags. A hook's pods get these builds by name, because the tag on the node refers to a build that has already
 	// worked, not to the new build.
 	HookBuilds tags.State
 	// Neighbours describes the pods of the other workloads in a pod's manifest file. SetVersion identifies the desired revision of a

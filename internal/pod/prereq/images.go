@@ -35,7 +35,7 @@ func NeededImages(p *corev1.Pod) map[string]PrePullOptions {
 		}
 	}
 	for c := range pod.Containers(&p.Spec) {
-		if pod.PinOf(p, c.Name).ImageID == "" { // a pinned image is on the node, and must start without a registry
+		if pod.PinnedImageOf(p, c).ImageID == "" { // a pinned image is on the node, and must start without a registry
 			add(c.Image, pod.PullPolicyOf(p, c))
 		}
 	}

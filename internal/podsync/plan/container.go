@@ -261,7 +261,7 @@ func (b *builder) createContainer(c *corev1.Container, message string) {
 // ensureImage reports whether the image for the next instance is present, and plans its pull if not.
 func (b *builder) ensureImage(c *corev1.Container) bool {
 	cr := b.rec.Container(c.Name)
-	pinnedID := pod.PinOf(b.Pod, c.Name).ImageID
+	pinnedID := pod.PinnedImageOf(b.Pod, c).ImageID
 	if p := cr.Pulled; p.Image == c.Image && p.PinnedID == pinnedID && p.Attempt == cr.Next() {
 		return true
 	}

@@ -157,45 +157,36 @@ func (d *Dir) Release(app string, number int, releases *Releases) (m *Manifest, 
 	return m, isCurrent, nil
 }
 
-// CheckUndoHooks refuses an undo to a release whose hooks would run on the data of a newer release. A history that cannot be read
-// refuses nothing, because a plain undo needs no agent.
-func (d *Dir) CheckUndoHooks(app string, number int, releases *Releases) error {
+// CheckUndoHooks refuses an undo that would run the target's hooks on the data of a newer release. That is so if a newer release was the
+// last to run hooks, and if a return has gone back beyond the target since the target's hooks last ran.
+func (d *Dir) CheckUndoHooks(app string, target int, releases *Releases) error {
 	h, err := releases.HistoryOf(d.appPath(app))
 	if err != nil {
-		return nil
+		return nil // a plain undo needs no agent
 	}
-	if later := laterMigration(h.Releases, number); later > 0 {
-		return fmt.Errorf("the undo to release %d would run its hooks on data that those of release %d have migrated; "+
-			"apply its manifest to run them, or a copy without the hooks to skip them", number, later)
-	}
-	return nil
-}
-
-// laterMigration returns the last release that ran hooks, if it is newer than the target, and if a return has gone back beyond the
-// target since the target's hooks last ran. The undo is then an upgrade. Otherwise laterMigration returns 0.
-func laterMigration(all []apps.Release, target int) (last int) {
 	first, order := map[string]int{}, map[int]int{} // a release is as old as the first release of its manifest
-	for _, r := range all {
+	for _, r := range h.Releases {
 		first[r.ManifestDigest] = cmp.Or(first[r.ManifestDigest], r.Number)
 		if order[r.Number] = first[r.ManifestDigest]; r.ManifestDigest == "" { // a new build has the manifest of its predecessor
 			order[r.Number] = order[r.Number-1]
 		}
 	}
-	wasTakenBack := false
-	for _, r := range slices.Backward(all) {
+	migrated, wasTakenBack := 0, false
+	for _, r := range slices.Backward(h.Releases) {
 		switch isOlder := order[r.Number] < order[target]; {
-		case r.RanHooks && (order[r.Number] == order[target] || last == 0 && isOlder):
-			return 0
-		case r.RanHooks && last == 0:
-			last = r.Number
+		case r.RanHooks && (order[r.Number] == order[target] || migrated == 0 && isOlder):
+			return nil
+		case r.RanHooks && migrated == 0:
+			migrated = r.Number
 		case len(r.SkippedHooks) > 0 && isOlder:
 			wasTakenBack = true
 		}
-		if wasTakenBack && last > 0 {
-			return last
+		if wasTakenBack && migrated > 0 {
+			return fmt.Errorf("the undo to release %d would run its hooks on data that those of release %d have migrated; "+
+				"apply its manifest to run them, or a copy without the hooks to skip them", target, migrated)
 		}
 	}
-	return 0
+	return nil
 }
 
 // ReleaseOf returns the number of the latest release of an application that had a manifest, or 0 if that is unknown.

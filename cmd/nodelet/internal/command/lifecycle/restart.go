@@ -38,7 +38,7 @@ If all containers of a workload's pod restart, and it has an init container or a
 NET_ADMIN container, it gets a new sandbox and address: its init containers run again, and its
 native sidecars stop last. An init container that writes to an emptyDir runs again only in the
 restart of the workload, which replaces the pod and its emptyDirs. The pods of Jobs, and those
-with nodelet.dev/keep-empty-dirs, restart in place.
+with nodelet.dev/keep-empty-dirs, restart in place. A new build of a tag waits for upgrade hooks.
 The restart of a pod never applies a pending template, as of an OnDelete workload.
 For a Helm hook that has failed, or a Job that was skipped because of a restore,
 job/NAME runs it again.`,
