@@ -183,7 +183,7 @@ func TestFirstEditAfterAnUpgradeRestartsTheReleasedContainer(t *testing.T) {
 		s.restart()
 		s.sendSet(manifests)
 		s.advance(time.Minute)
-		require.Equal(s, []string{"argo-skip-running-0"}, s.changedPods(), "only the hook that is now skipped stops")
+		require.Empty(s, s.changedPods())
 
 		manifests.Objects = slices.Clone(manifests.Objects)
 		for i, o := range manifests.Objects {

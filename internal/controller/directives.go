@@ -186,6 +186,7 @@ func replaceReasonForDirectives(i *podmanager.Instance, next *corev1.Pod) string
 		restartsOnRequest := i.AwaitsRestartRequestOf(next) || i.Report.Record.Restart.Replaces(c) // which must keep the emptyDirs
 		switch {
 		case !startedInSandbox:
+		case i.Report.Record.Restart != nil && i.Report.Record.Restart.OldSandbox == sandbox.ID: // all containers start in a new sandbox
 		case c.Kind == pod.KindInit && c.ExitCode == 0: // a worker repeats only an init container that has failed
 			return "init container " + c.Name + " must run again with another image or other values"
 		case c.Kind != pod.KindInit && !restartsOnRequest:
