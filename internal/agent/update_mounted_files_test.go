@@ -272,7 +272,7 @@ func TestFirstRenewalAfterAnUpgradeRestartsTheNamedContainer(t *testing.T) {
 		}
 		s.sendSet(manifests)
 		s.advance(time.Minute)
-		require.Empty(s, s.changedPods())
+		require.Equal(s, []string{"argo-skip-running-0"}, s.changedPods(), "only the hook that is now skipped stops")
 
 		manifests.Objects = slices.Clone(manifests.Objects)
 		for i, o := range manifests.Objects {

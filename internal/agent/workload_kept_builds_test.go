@@ -152,7 +152,8 @@ func TestWorkloadsThatKeepNoBuild(t *testing.T) {
 
 func TestCronJobAndSidecarKeepNoBuild(t *testing.T) {
 	withBuilds(t, func(b buildFixture) {
-		b.setSidecarSet("log", "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: 'shop:dev', env: [{name: TASK, value: sidecar}]}]")
+		b.web.Spec.Template.Labels = apps.Merge(b.web.Spec.Template.Labels, map[string]string{"logs": "v2"})
+		b.setSidecarSet("log", "selector: {matchLabels: {logs: v2}}\ncontainers: [{name: log, image: 'shop:dev', env: [{name: TASK, value: sidecar}]}]")
 		b.put(&batchv1.CronJob{ObjectMeta: metaOf("report"), Spec: batchv1.CronJobSpec{
 			Schedule: "* * * * *", JobTemplate: batchv1.JobTemplateSpec{Spec: b.taskSpec("report")},
 		}})
