@@ -64,7 +64,7 @@ func TestWorkloadsReuseDecisionUntilInvalidated(t *testing.T) {
 			w.manager.Apply(t0, podmanager.DeletePod{Key: pod.KeyOf(p)})
 		}, false},
 		"the node changed":        {func(w *planner, _ *corev1.Pod) { w.manager.Apply(t0, podmanager.ConfigChanged{}) }, false},
-		"a restart was requested": {func(w *planner, _ *corev1.Pod) { w.restart(w.order[0].key, "token") }, false},
+		"a restart was requested": {func(w *planner, _ *corev1.Pod) { w.restart(RestartWorkload{Key: w.order[0].key, Token: "token"}) }, false},
 		"the clock jumped":        {func(w *planner, _ *corev1.Pod) { w.plannedAt.Wall = t0.Wall.Add(time.Hour) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {

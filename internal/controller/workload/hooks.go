@@ -90,7 +90,8 @@ func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 // keepBuilds records the first build of each tag that a version starts. The upgrade hooks have prepared the data for no later build.
 func (r *reconciler) keepBuilds() {
 	state, before := &r.out.State, r.out.State.Builds
-	if state.Builds = nil; !r.in.HasUpgradeHooks || state.FollowsTags {
+	state.Builds = nil
+	if !r.in.HasUpgradeHooks || state.FollowsTags {
 		return
 	}
 	state.Builds = map[string]pod.Inputs{}

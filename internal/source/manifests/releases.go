@@ -167,7 +167,8 @@ func (d *Dir) CheckUndoHooks(app string, target int, releases *Releases) error {
 	first, order := map[string]int{}, map[int]int{} // a release is as old as the first release of its manifest
 	for _, r := range h.Releases {
 		first[r.ManifestDigest] = cmp.Or(first[r.ManifestDigest], r.Number)
-		if order[r.Number] = first[r.ManifestDigest]; r.ManifestDigest == "" { // a new build has the manifest of its predecessor
+		order[r.Number] = first[r.ManifestDigest]
+		if r.ManifestDigest == "" { // a new build has the manifest of its predecessor
 			order[r.Number] = order[r.Number-1]
 		}
 	}
