@@ -227,8 +227,12 @@ func TestCorrectedBuildOfAFailedReleaseWaitsForTheHooks(t *testing.T) {
 				b.setMigration("pre-install,pre-upgrade", "task:1")
 				b.applyFor(2 * time.Minute)
 				b.moveTag("bad")
-				b.restartOf("web")
-				b.applyFor(2 * time.Minute)
+				if isInit {
+					b.setEdit("a") // in the new pod, no regular container ever starts
+				} else {
+					b.restartOf("web")
+				}
+				b.applyFor(4 * time.Minute)
 				b.moveTag("2")
 				require.NotContains(b, b.applyFor(15*time.Minute), "2", "a retry has the failed build")
 				require.Contains(b, b.restartOf("web"), "+web-0=2")
@@ -265,5 +269,47 @@ func TestUpgradeOfNodeletKeepsTheRunningBuild(t *testing.T) {
 		b.restart()
 		require.Empty(b, b.applyFor(time.Minute))
 		require.Equal(b, "2", b.buildAfterCrash("web-0"))
+	})
+}
+
+func TestKeptBuildOfAFailedReleaseIsInUse(t *testing.T) {
+	withBuilds(t, func(b buildFixture) {
+		b.setMigration("pre-install,pre-upgrade", "task:1")
+		b.applyFor(2 * time.Minute)
+		b.moveTag("bad")
+		b.restartOf("web")
+		b.web.Spec.Replicas = new(int32(0))
+		b.applyFor(time.Minute)
+		inUse, err := b.a.loop.referencedObjects(b.Context())
+		require.NoError(b, err)
+		require.Contains(b, inUse.Images, buildID("bad"))
+	})
+}
+
+func TestSwapKeepsTheBuildThatItHasStarted(t *testing.T) {
+	withBuilds(t, func(b buildFixture) {
+		spec := &b.web.Spec.Template.Spec
+		spec.Containers = append(spec.Containers, corev1.Container{Name: "second", Image: "build:1"})
+		b.setMigration("pre-install,pre-upgrade", "task:1")
+		b.applyFor(2 * time.Minute)
+		b.moveTag("2")
+		spec.Containers[1].Image = "shop:dev"
+		b.applyFor(2 * time.Minute)
+		b.moveTag("3")
+		require.Equal(b, "2", b.buildAfterCrash("web-0"))
+	})
+}
+
+func TestTagThatAnotherWorkloadFollowsIsNotKept(t *testing.T) {
+	withChart(t, func(c chartFixture) {
+		c.web.Annotations[pod.FollowTagsAnnotation] = rarely
+		worker := deploymentOf(1, "app:1").(*appsv1.Deployment)
+		worker.Name = "worker"
+		c.put(worker)
+		c.setHook("migrate", "pre-install,pre-upgrade", 0, "m")
+		c.applyFor(5 * time.Minute)
+		c.findBuild(apps.KeyOf(c.web))
+		c.applyFor(5 * time.Minute)
+		require.Empty(c, pod.DirectivesOf(c.getPod("worker-0")).Builds)
 	})
 }

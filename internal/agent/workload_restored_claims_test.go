@@ -105,6 +105,7 @@ func TestReinstallSkipsARememberedJobOnARestoredClaim(t *testing.T) {
 		require.Equal(b, []string{"task1"}, b.tasks())
 		b.removeManifestFor(time.Minute)
 		b.restoreClaim()
+		b.setSeedOnClaim("Job", false) // a new object, because the stored run shares the old one's slices
 		apis.TemplateOf(b.set.Workloads[len(b.set.Workloads)-1]).Spec.Containers[0].Env[0].Value = "task2"
 		require.Empty(b, b.tasks())
 	})
