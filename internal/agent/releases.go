@@ -80,10 +80,10 @@ func (l *syncLoop) releaseBuilds(origin string, builds map[string]string, tell f
 func (a api) movedTags(ctx context.Context, key apps.Key) (map[string]string, error) {
 	workloads, builds := a.Snapshot().Workloads, map[string]string{}
 	if i := slices.IndexFunc(workloads, func(w workload.Progress) bool { return w.Key == key }); i >= 0 {
-		for tag, kept := range workloads[i].State.Builds {
+		for tag, kept := range workloads[i].State.Kept.Builds {
 			if id, err := a.client.ImageRef(ctx, tag); err != nil {
 				return nil, err
-			} else if id != "" && (id != kept.ImageID || workloads[i].State.Rebuilt) {
+			} else if id != "" && (id != kept.ImageID || workloads[i].State.Kept.Rebuilt) {
 				builds[tag] = fmt.Sprintf("%s (%.19s)", tag, id)
 			}
 		}

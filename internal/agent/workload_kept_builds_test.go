@@ -217,6 +217,26 @@ func TestHooksRunOnceForTheRestartsOfOneBuild(t *testing.T) {
 	})
 }
 
+func TestWorkloadsGetTheBuildThatTheHookHasRun(t *testing.T) {
+	withBuilds(t, func(b buildFixture) {
+		worker := deploymentOf(1, "shop:dev").(*appsv1.Deployment)
+		worker.Name = "worker"
+		b.put(worker)
+		b.setMigration("pre-install,pre-upgrade", "shop:dev")
+		b.applyFor(2 * time.Minute)
+		b.moveTag("2")
+		b.setEdit("a")
+		b.applyFor(10 * time.Second)
+		b.moveTag("3")
+		require.Equal(b, "migrate2 -web-0 +web-0=2", b.applyFor(2*time.Minute))
+		require.Equal(b, "2", b.buildAfterCrash("worker-0"), "the old build must not start on the new schema")
+		require.Equal(b, "migrate3 -web-0 +web-0=3", b.restartOf("web"))
+		events := b.restartOf("worker")
+		require.Contains(b, events, "+worker-0=3")
+		require.NotContains(b, events, "migrate")
+	})
+}
+
 func TestCorrectedBuildOfAFailedReleaseWaitsForTheHooks(t *testing.T) {
 	for _, isInit := range []bool{false, true} {
 		t.Run(fmt.Sprint("init container ", isInit), func(t *testing.T) {

@@ -284,7 +284,7 @@ func (watch *copyWatch) isActiveAfterCrash(name string) bool {
 // handle keeps the workloads from naming a directory that is gone, and from erasing another copy in its favour.
 func (e ClaimDeleted) handle(m *Manager) {
 	w := m.workloads
-	w.stored.drop(restoredMark(e.Key.Namespace, e.Key.Name))
+	w.setRestored(e.Key, false)
 	m.changes.schedule(stepPlan)
 	for key := range w.states {
 		if h, changed := w.releaseState(key).ForgetDirectory(e.Key.Name); changed && key.Namespace == e.Key.Namespace {

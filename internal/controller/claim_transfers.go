@@ -75,10 +75,8 @@ type ClaimRestoreBegan struct {
 func (e ClaimRestoreBegan) handle(m *Manager) {
 	w := m.workloads
 	users := m.InUse().Objects[objects.Ref{Kind: objects.Claim, NamespacedName: e.Key}]
-	if !slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Use == objects.InManifest }) {
-		w.stored.put(restoredMark(e.Key.Namespace, e.Key.Name), []byte("{}"))
-		m.pods.Emit(w.save()...)
-	}
+	w.setRestored(e.Key, !slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Use == objects.InManifest }))
+	m.changes.schedule(stepPlan)
 	for _, key := range w.watchedKeys() {
 		if c := w.copyOf(key); key.Namespace == e.Key.Namespace && c.Claim == e.Key.Name && c.IsActive() {
 			w.setReleaseState(key, w.releaseState(key).AbandonCopy("nodelet claims restore was run"))
@@ -86,26 +84,40 @@ func (e ClaimRestoreBegan) handle(m *Manager) {
 	}
 }
 
-// restoredMark names the stored entry of a claim that was restored before its application was installed. It is among the workloads'
-// states, so that one save records the skipped Jobs and drops the entry.
-func restoredMark(namespace, claim string) string { return namespace + "/restored-claim/" + claim }
+// restoredClaimPrefix marks a claim that was restored before its application was installed, and that the Jobs of the install must not
+// erase. It is stored among the workloads' states, so that one save records the skipped Jobs and forgets the claim.
+const restoredClaimPrefix = "restored-claim:"
 
-// restoredClaimOf returns a claim with a restoredMark that a pod can write to, or that it mounts if orReads is set.
-func (w *workloads) restoredClaimOf(p *corev1.Pod, orReads bool) (name string) {
-	for _, v := range p.Spec.Volumes {
-		c := v.PersistentVolumeClaim
-		if c != nil && w.stored.desired[restoredMark(p.Namespace, c.ClaimName)] != nil && (orReads || canWrite(p, c.ClaimName)) {
-			return c.ClaimName
-		}
+func (w *workloads) setRestored(claim types.NamespacedName, isRestored bool) {
+	if name := restoredClaimPrefix + claim.String(); isRestored {
+		w.restoredClaims.Insert(claim)
+		w.stored.put(name, []byte("{}"))
+	} else if w.restoredClaims.Has(claim) {
+		w.restoredClaims.Delete(claim)
+		w.stored.drop(name)
 	}
-	return ""
 }
 
-// dropRestoredMarks ends the protection of the claims that a workload has begun to use. A Job that only reads a claim does not count.
-func (w *workloads) dropRestoredMarks(decided []apps.Key) {
-	for _, key := range decided {
-		for _, i := range w.podsOf(key) {
-			w.stored.drop(restoredMark(key.Namespace, w.restoredClaimOf(i.Desired, !apps.RunsToCompletion(key.Kind))))
+// restoredClaimOf returns the name of a restored claim to which a workload can write, or "".
+func (w *workloads) restoredClaimOf(p *workloadPlan) (name string) {
+	for claim := range w.restoredClaims {
+		if claim.Namespace == p.key.Namespace && canWrite(p.templatePod(), claim.Name) {
+			name = max(name, claim.Name)
+		}
+	}
+	return name
+}
+
+// forgetInstalledClaims forgets the restored claims that a workload has begun to use. A Job that only reads a claim does not count.
+func (w *workloads) forgetInstalledClaims() {
+	for claim := range w.restoredClaims {
+		for _, p := range w.order {
+			uses := func(desired *corev1.Pod) bool {
+				return canWrite(desired, claim.Name) || !apps.RunsToCompletion(p.key.Kind) && pod.MountsClaim(&desired.Spec, claim.Name)
+			}
+			if p.key.Namespace == claim.Namespace && slices.ContainsFunc(p.Pods, uses) {
+				w.setRestored(claim, false)
+			}
 		}
 	}
 }

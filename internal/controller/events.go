@@ -33,7 +33,7 @@ type (
 		Key apps.Key
 		// Token identifies the request.
 		Token string
-		// Rebuilt becomes [workload.State.Rebuilt]. HooksFollow is as in [TagsChecked].
+		// Rebuilt becomes [workload.Kept.Rebuilt]. HooksFollow is as in [TagsChecked].
 		Rebuilt, HooksFollow bool
 	}
 	// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token identifies the request.

@@ -191,7 +191,7 @@ func (c *referenceCollector) addRevisions(w *workloads) {
 			c.addSpec(user, owner.Namespace, &state.JobTemplate.Spec.Template.Spec)
 		}
 		c.addReleaseState(user, owner.Namespace, state.Rollout.ReleaseState)
-		for _, build := range state.Builds {
+		for _, build := range state.Kept.Builds {
 			c.addImages(user, build.ImageID)
 		}
 		for _, template := range append(slices.Collect(maps.Values(state.Rollout.Templates)), state.Rollout.Current) {

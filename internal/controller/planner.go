@@ -72,7 +72,7 @@ func (pl *planner) plan(now pod.Timestamp) {
 	}
 	if pl.sources.AllSynced() { // until then, any workload may still be declared
 		pl.forgetUndeclared(in.Now)
-		pl.dropRestoredMarks(keys)
+		pl.forgetInstalledClaims()
 	}
 	// The save comes first, so that the failure of a Job is stored before its pods stop.
 	pl.manager.Emit(append(out, pl.save()...)...)
@@ -197,16 +197,16 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 	in.SetVersion = pl.sidecars.versionsFor(p)
 	in.OtherWriter = pl.otherWriterOfRelease(p)
 	in.ClaimContent = pl.takeClaimContent(p.key)
-	in.RestoredClaim = pl.restoredClaimOf(p.templatePod(), false)
+	in.RestoredClaim = pl.restoredClaimOf(p)
 	in.Hooks = pl.hooksOf(p)
 	p.hooks = in.Hooks
 	in.HasUpgradeHooks = p.source.HookedOrigins[p.origin()]
 	if c := pl.charts[p.origin()]; c != nil && (in.Hooks.IsHook || !apps.RunsToCompletion(p.key.Kind)) {
-		in.HookBuilds = pl.buildsOf(c)
+		in.HookBuilds, in.HookImages = pl.buildsOf(c), pl.hookImagesOf(c)
 	}
 	decision := workload.Decide(in)
 	hasChanged := !sameReleaseState(decision.State.Rollout.ReleaseState, in.State.Rollout.ReleaseState)
-	hasChanged = hasChanged || !maps.Equal(decision.State.Builds, in.State.Builds)
+	hasChanged = hasChanged || !maps.Equal(decision.State.Kept.Builds, in.State.Kept.Builds)
 	if hasChanged || decision.Paused != p.Paused || decision.State.FollowsTags != in.State.FollowsTags {
 		maps.Copy(pl.changes.toDirect, pl.pods.ByOwner[p.key])
 		maps.Copy(pl.changes.toRollOut, pl.pods.ByOwner[p.key])

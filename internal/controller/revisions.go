@@ -36,7 +36,7 @@ func (w *workloads) actionOf(desired *corev1.Pod) revision.Action {
 	}
 	rollout := w.states[owner].Rollout
 	action := rollout.ActionFor(desired)
-	action.Directives.Builds = w.states[owner].Builds
+	action.Directives.Builds = w.states[owner].Kept.Builds
 	return action
 }
 

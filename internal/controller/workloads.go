@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -27,6 +29,7 @@ type workloads struct {
 
 	succeeded        map[apps.Key]objects.SucceededJob // see workloads_succeeded.go
 	succeededChanged bool
+	restoredClaims   sets.Set[types.NamespacedName] // see claim_transfers.go
 
 	copies     map[apps.Key]*copyWatch // see claim_copies.go
 	claimTasks []claims.Task           // as last requested
@@ -60,14 +63,15 @@ func (p *workloadPlan) templatePod() *corev1.Pod {
 
 func newWorkloads(pods *podmanager.Manager, c *changes) *workloads {
 	return &workloads{
-		podView:      newPodView(pods, c),
-		states:       map[apps.Key]workload.State{},
-		editedStates: sets.New[apps.Key](),
-		stored:       newStoredCollection(),
-		succeeded:    map[apps.Key]objects.SucceededJob{},
-		copies:       map[apps.Key]*copyWatch{},
-		plans:        map[apps.Key]*workloadPlan{},
-		ownedPods:    map[apps.Key]map[string]workload.OwnedPod{},
+		podView:        newPodView(pods, c),
+		states:         map[apps.Key]workload.State{},
+		editedStates:   sets.New[apps.Key](),
+		stored:         newStoredCollection(),
+		succeeded:      map[apps.Key]objects.SucceededJob{},
+		restoredClaims: sets.New[types.NamespacedName](),
+		copies:         map[apps.Key]*copyWatch{},
+		plans:          map[apps.Key]*workloadPlan{},
+		ownedPods:      map[apps.Key]map[string]workload.OwnedPod{},
 	}
 }
 
@@ -81,11 +85,14 @@ func (w *workloads) recover(saved map[string][]byte) error {
 			continue
 		}
 		w.stored.load(name, raw)
-		if key := apps.ParseKey(name); key.Kind != "" { // not a restoredMark
-			w.states[key] = state
-			w.trackSuccess(key)
-			w.watchCopy(key, state.Rollout.ReleaseState.Copy)
+		if claim, isClaim := strings.CutPrefix(name, restoredClaimPrefix); isClaim {
+			w.restoredClaims.Insert(pod.ParseKey(claim))
+			continue
 		}
+		key := apps.ParseKey(name)
+		w.states[key] = state
+		w.trackSuccess(key)
+		w.watchCopy(key, state.Rollout.ReleaseState.Copy)
 	}
 	return errors.Join(errs...)
 }
@@ -141,7 +148,7 @@ func (w *workloads) PodSuperseded(p *corev1.Pod) {
 // restart makes the next plan restart the pods of a workload.
 func (w *workloads) restart(e RestartWorkload) {
 	w.editState(e.Key, func(state *workload.State) {
-		state.Restart, state.Rebuilt = e.Token, state.Rebuilt || e.Rebuilt
+		state.Restart, state.Kept.Rebuilt = e.Token, state.Kept.Rebuilt || e.Rebuilt
 		state.Followed = state.Followed.Restarted(state.FollowsTags)
 	})
 }

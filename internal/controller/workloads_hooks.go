@@ -252,6 +252,24 @@ func (w *workloads) buildsOf(c *chart) tags.State {
 	return tags.State{Builds: builds}
 }
 
+// hookImagesOf returns [workload.Input.HookImages].
+func (w *workloads) hookImagesOf(c *chart) map[string]pod.Inputs {
+	images := map[string]pod.Inputs{}
+	for _, h := range c.hooks {
+		run := w.states[h.plan.key].Runs[h.plan.key.Name]
+		isCurrent := run.Release > 0 && run.Release == apps.HookRelease(h.plan.object) && run.Result != nil
+		for _, i := range w.podsOf(h.plan.key) {
+			for _, ran := range i.Report.Observed.Containers {
+				if isCurrent && w.ownedPods[h.plan.key][i.Key.Name].Phase == corev1.PodSucceeded && ran.ExitCode == 0 {
+					_, digest, _ := strings.Cut(ran.ImageID, "@")
+					images[ran.Image] = pod.Inputs{ImageID: ran.Inputs.ImageID, ImageDigest: digest}
+				}
+			}
+		}
+	}
+	return images
+}
+
 // decideHookDependents decides again for each workload whose [workload.Hooks] have changed since its last decision. They change
 // through the decisions on the other workloads of the same chart, for example when a hook succeeds.
 func (pl *planner) decideHookDependents(in workload.Input) (out []podmanager.Effect) {

@@ -22,7 +22,8 @@ const commandTTLSeconds = 3600
 // Command is the state of a command Job: a Job that runs one command of the user in a copy of another workload's container.
 type Command struct {
 	From apps.Key `json:"from"`
-	// Directives has the image and the ConfigMap values of a workload that was rolled back when the Job was created, and its builds.
+	// Directives has the image and the ConfigMap values of a workload that was rolled back when the Job was created, and
+	// its kept builds.
 	Directives pod.Directives `json:"pins,omitzero"`
 	// Admitted means that the Job has had its pod, and must not get another pod.
 	Admitted bool `json:"admitted,omitempty"`
@@ -77,7 +78,7 @@ func (d *Decision) NewCommand(
 		return State{}, nil, fmt.Errorf("container %.80q is not in %s, choose one of: %s", container, from, strings.Join(omitted, ", "))
 	}
 	directives := d.State.Rollout.ActionFor(d.FirstReplica).Directives
-	pins := pod.Directives{Containers: directives.Containers, Mounted: directives.Mounted, Builds: d.State.Builds}
+	pins := pod.Directives{Containers: directives.Containers, Mounted: directives.Mounted, Builds: d.State.Kept.Builds}
 	overrideUser(c, overrides)
 	if overrides.Image != "" {
 		pins.Containers, pins.Builds = overrideImage(c, overrides.Image, pins.Containers), nil

@@ -12,16 +12,13 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/podspec"
 	"nodelet.dev/nodelet/internal/controller/revision"
-	"nodelet.dev/nodelet/internal/controller/tags"
-	"nodelet.dev/nodelet/internal/pod"
 )
 
 // When the version of a workload changes, the new version waits for the Helm hooks in the workload's manifest. In this file, a
 // version consists of the template in the manifest, the ConfigMap values that the template reads, and the builds of its followed
 // tags. A restart request or a rotated Secret does not change the version, and so does not wait, unless the restart finds a new
-// build. An undo does not wait either, because it runs no hook.
+// build (kept_builds.go). An undo does not wait either, because it runs no hook.
 
 // slowHook is how long a pre-install hook may run before the status suggests that the hook is waiting for a workload of its own chart.
 const slowHook = time.Minute
@@ -74,53 +71,13 @@ func (d *Decision) manifestVersion(in *Input) string {
 // nodelet. Such a version never waits.
 func (d *Decision) awaitsHook(in *Input, hasStarted bool) bool {
 	version, released := d.manifestVersion(in), d.State.Released
-	isReleased := !in.Hooks.IsHook && len(released) > 0 && released[len(released)-1] == version && !d.State.Rebuilt
+	isReleased := !in.Hooks.IsHook && len(released) > 0 && released[len(released)-1] == version && !d.State.Kept.Rebuilt
 	if cmp.Or(in.Hooks.Pending, in.Hooks.Rollout) != (apps.Key{}) && !hasStarted && !isReleased {
 		d.WaitingVersion = version + " " + in.State.Restart // so that a restart request retries a failed hook
 		return true
 	}
-	// A return, or a ConfigMap of another file, brings a new version without running the hooks, and so without other builds.
-	if d.State.Rebuilt || !isReleased && in.Hooks.Upgrade.Release > d.State.HookRelease {
-		d.State.Builds = nil
-	}
-	d.State.Released, d.State.HookRelease, d.State.Rebuilt = []string{version}, in.Hooks.Upgrade.Release, false
+	d.State.Released = []string{version}
 	return false
-}
-
-// keepBuilds records the first build of each tag that a version starts. The upgrade hooks have prepared the data for no later build.
-func (r *reconciler) keepBuilds() {
-	state, before := &r.out.State, r.out.State.Builds
-	state.Builds = nil
-	if !r.in.HasUpgradeHooks || state.FollowsTags {
-		return
-	}
-	state.Builds = map[string]pod.Inputs{}
-	for c := range pod.Containers(&podspec.Default(&corev1.Pod{Spec: r.spec.Spec}).Spec) {
-		_, isFollowed := r.in.HookBuilds.Builds[c.Image]
-		build := cmp.Or(before[c.Image], r.startedBuild(c.Image))
-		if build.ImageID != "" && tags.CanMove(c.Image) && c.ImagePullPolicy != corev1.PullAlways && !isFollowed {
-			state.Builds[c.Image] = build
-		}
-	}
-}
-
-// startedBuild returns the build of a tag that the desired revision has started. A new build wins, because a swap skips some containers.
-func (r *reconciler) startedBuild(tag string) (build pod.Inputs) {
-	state := &r.rollout.ReleaseState
-	if f := state.Failure; f != nil { // its pods may never have run their spec, as if an init container fails
-		if c, _ := pod.Find(&r.spec.Spec, f.Container); c != nil && c.Image == tag {
-			return pod.Inputs{ImageID: f.ImageID}
-		}
-	}
-	for _, rep := range r.all() {
-		for _, c := range rep.Containers {
-			hasStarted := rep.revision == r.declared.id && rep.RunsCurrentSpec && c.Started && !r.needsGoodRevision()
-			if hasStarted && c.Image == tag && (build.ImageID == "" || c.ImageDiffers(state.LastGood().Containers[c.Name].Inputs)) {
-				build = pod.Inputs{ImageID: c.ImageID, ImageDigest: c.ImageDigest}
-			}
-		}
-	}
-	return build
 }
 
 // describeHook replaces the reason and the message in the status of a workload that waits for a hook, or of a hook that waits for

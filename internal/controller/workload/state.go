@@ -42,11 +42,7 @@ type State struct {
 	// to follow its tags. FollowsTags is stored because a restarted agent starts pods before it has read their manifests.
 	Followed    tags.State `json:"followed,omitzero"`
 	FollowsTags bool       `json:"followsTags,omitempty"`
-	// Builds becomes [pod.Directives.Builds], and HookRelease is the last release whose hooks it takes into account; see keepBuilds.
-	// Rebuilt means that a restart has found a moved tag, so that the workload waits for the hooks as with a new version.
-	Builds      map[string]pod.Inputs `json:"builds,omitempty"`
-	HookRelease int                   `json:"hookRelease,omitempty"`
-	Rebuilt     bool                  `json:"rebuilt,omitempty"`
+	Kept        Kept       `json:"kept,omitzero"`
 	// Released has the last version of the workload that no longer had to wait for a Helm hook. Earlier nodelet versions stored
 	// several versions, newest last.
 	// JobTemplate is the template for the next run of a CronJob. It is the newest template that has not had to wait for a hook, or

@@ -106,8 +106,10 @@ type Input struct {
 	// Values identifies the ConfigMap and Secret values that the manifest's template would read if a pod started now.
 	Values pod.Inputs
 	Hooks  Hooks
-	// HasUpgradeHooks means that the workload's manifest has a Job or a Pod that runs at upgrades.
+	// HasUpgradeHooks means that the workload's manifest has a Job or a Pod that runs at upgrades. HookImages has the image, by
+	// name, with which those hooks have succeeded for the latest upgrade.
 	HasUpgradeHooks bool
+	HookImages      map[string]pod.Inputs
 	// HookBuilds is not set for an ordinary Job. It has the image builds that the workloads in the same manifest declare for their
 	// followed tags. A hook's pods get these builds by name, because the tag on the node refers to a build that has already
 	// worked, not to the new build.
