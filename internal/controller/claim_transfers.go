@@ -89,7 +89,8 @@ func (e ClaimRestoreBegan) handle(m *Manager) {
 const restoredClaimPrefix = "restored-claim:"
 
 func (w *workloads) setRestored(claim types.NamespacedName, isRestored bool) {
-	if name := restoredClaimPrefix + claim.String(); isRestored {
+	name := restoredClaimPrefix + claim.String()
+	if isRestored {
 		w.restoredClaims.Insert(claim)
 		w.stored.put(name, []byte("{}"))
 	} else if w.restoredClaims.Has(claim) {

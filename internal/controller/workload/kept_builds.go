@@ -24,26 +24,12 @@ type Kept struct {
 
 // keepBuilds updates [State.Kept]. A tag gets the build with which the hooks have run, or else the first build that the pods start.
 func (r *reconciler) keepBuilds() {
-	kept, hooks := &r.out.State.Kept, r.in.Hooks
+	kept := &r.out.State.Kept
 	if !r.in.HasUpgradeHooks || r.out.State.FollowsTags {
 		*kept = Kept{}
 		return
 	}
-	known := map[string]pod.Inputs{}
-	maps.Copy(known, kept.Builds)
-	if hooks.Pending.Name == "" {
-		// A return and a ConfigMap of another file bring a new version without running the hooks.
-		haveRun := hooks.Upgrade.Release > kept.HookRelease
-		isNewVersion := !slices.Contains(r.in.State.Released, r.out.State.Released[0])
-		if kept.Rebuilt || haveRun && isNewVersion {
-			clear(known)
-		}
-		// Pods that have run without a record, as under an earlier nodelet version, may be newer than the hooks.
-		if haveRun && (len(kept.Builds) > 0 || isNewVersion) {
-			maps.Copy(known, r.in.HookImages)
-		}
-		kept.HookRelease, kept.Rebuilt = hooks.Upgrade.Release, false
-	}
+	known := r.buildsAfterHooks()
 	kept.Builds = map[string]pod.Inputs{}
 	for c := range pod.Containers(&podspec.Default(&corev1.Pod{Spec: r.spec.Spec}).Spec) {
 		_, isFollowed := r.in.HookBuilds.Builds[c.Image]
@@ -54,6 +40,27 @@ func (r *reconciler) keepBuilds() {
 			kept.Builds[c.Image] = known[c.Image]
 		}
 	}
+}
+
+// buildsAfterHooks returns the kept builds that still hold, and those of the hooks that have just ended. It records that end.
+func (r *reconciler) buildsAfterHooks() map[string]pod.Inputs {
+	kept, hooks, known := &r.out.State.Kept, r.in.Hooks, map[string]pod.Inputs{}
+	maps.Copy(known, kept.Builds)
+	if hooks.Pending.Name != "" {
+		return known
+	}
+	// A return and a ConfigMap of another file bring a new version without running the hooks.
+	haveRun := hooks.Upgrade.Release > kept.HookRelease
+	isNewVersion := !slices.Contains(r.in.State.Released, r.out.State.Released[0])
+	if kept.Rebuilt || haveRun && isNewVersion {
+		clear(known)
+	}
+	// Pods that have run without a record, as under an earlier nodelet version, may be newer than the hooks.
+	if haveRun && (len(kept.Builds) > 0 || isNewVersion) {
+		maps.Copy(known, r.in.HookImages)
+	}
+	kept.HookRelease, kept.Rebuilt = hooks.Upgrade.Release, false
+	return known
 }
 
 // startedBuild returns the build of a tag that the desired revision has started, if any. A build that differs from the good revision

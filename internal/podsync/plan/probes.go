@@ -65,25 +65,30 @@ func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 	}
 	// A stopping container is expected to fail its liveness and startup probes.
 	keepRunning := in.Record.Stop == nil && cr.Replacing != inst.ID && cr.PreStop.ContainerID != inst.ID
-	isStarting, early := c.StartupProbe != nil && results.Startup != pod.Passed, results.WithEarlyPasses()
-	var kinds []pod.ProbeKind
-	switch {
-	case isStarting && keepRunning && results.Startup == pod.NoResult:
-		kinds = append(kinds, pod.Startup)
-	case !isStarting && keepRunning && c.LivenessProbe != nil && results.Liveness != pod.Failed:
-		kinds = append(kinds, pod.Liveness)
-	}
-	if c.ReadinessProbe != nil && (!isStarting || early.Startup == pod.Passed) {
-		kinds = append(kinds, pod.Readiness)
-	}
+	kinds, early := probeKinds(c, results, keepRunning), results.WithEarlyPasses()
 	targets := make([]pod.ProbeTarget, 0, len(kinds))
 	for _, kind := range kinds {
 		targets = append(targets, pod.ProbeTarget{
 			Container: c, ContainerID: inst.ID, Kind: kind, IP: Address(in.Pod, &in.Record, in.HostIPs), Age: in.age(inst), Known: results.Of(kind),
-			PassedEarly: early.Of(kind) != results.Of(kind), Provisional: kind == pod.Readiness && isStarting,
+			PassedEarly: early.Of(kind) != results.Of(kind), Provisional: kind == pod.Readiness && early.Startup != results.Startup,
 		})
 	}
 	return targets
+}
+
+func probeKinds(c *corev1.Container, results pod.ProbeResults, keepRunning bool) (kinds []pod.ProbeKind) {
+	isStarting := c.StartupProbe != nil && results.Startup != pod.Passed
+	switch {
+	case !keepRunning:
+	case isStarting && results.Startup == pod.NoResult:
+		kinds = append(kinds, pod.Startup)
+	case !isStarting && c.LivenessProbe != nil && results.Liveness != pod.Failed:
+		kinds = append(kinds, pod.Liveness)
+	}
+	if c.ReadinessProbe != nil && (!isStarting || results.EarlyStartup == pod.Passed) {
+		kinds = append(kinds, pod.Readiness)
+	}
+	return kinds
 }
 
 // handoverTargets returns the probe that checks whether a sidecar has taken over the traffic in a hot upgrade, if its
