@@ -206,9 +206,10 @@ func (j *judge) planRetries(ended observation) {
 	if !ended.TriedSince.IsZero() {
 		j.Release.LastTrialDuration = ended.TriedSince.Since(j.in.Now)
 	}
-	for _, p := range j.pods(func(p *Pod) bool { return p.Reached && p.Template == good.Template }) {
+	for _, p := range j.pods(func(p *Pod) bool { return p.Reached }) {
 		for _, c := range p.Containers {
-			if c.Differs(good.Containers[c.Name].Inputs) {
+			before := good.Containers[c.Name]
+			if (p.Template == good.Template || c.SpecHash == before.SpecHash) && c.Differs(before.Inputs) {
 				j.Release.RestoredContainers = union(j.Release.RestoredContainers, []string{c.Name})
 			}
 		}

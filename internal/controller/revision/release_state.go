@@ -110,8 +110,8 @@ type release struct {
 	// probably at fault. If the good revision fails later, the release runs again only when the good revision has been down for a
 	// whole trialPeriod, and that trial is not extended.
 	GoodHasServed bool `json:"goodHasServed,omitempty"`
-	// RestoredContainers names the containers that have failed with the good template, but with another build or other values. The
-	// template does not change in a retry, so no rollout restarts these containers; findOutdated does.
+	// RestoredContainers names the containers that have failed with their good spec, but with another build or other values. That
+	// spec does not change in a retry, so no rollout restarts these containers; findOutdated does.
 	RestoredContainers []string `json:"restored,omitempty"`
 	// HadCopy means that the claim was copied for the release, or could not be copied, and has not been restored since. HadRestore
 	// means that it has been restored.
