@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"os"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 var restoredClaim = types.NamespacedName{Namespace: "shop", Name: "data"}
@@ -108,5 +110,22 @@ func TestReinstallSkipsARememberedJobOnARestoredClaim(t *testing.T) {
 		b.setSeedOnClaim("Job", false) // a new object, because the stored run shares the old one's slices
 		apis.TemplateOf(b.set.Workloads[len(b.set.Workloads)-1]).Spec.Containers[0].Env[0].Value = "task2"
 		require.Empty(b, b.tasks())
+	})
+}
+
+func TestRepeatedInstallStillSkipsTheJobs(t *testing.T) {
+	withRestoredClaim(t, func(b backupFixture) {
+		b.mainContainer().Image = "app:typo"
+		b.cri.SetImage(fakecri.Image{Ref: "app:typo", PullError: errors.New("not found")})
+		b.setSeedOnClaim("pre-install", false)
+		b.setHook("migrate", "pre-install,pre-upgrade", 1, "task2")
+		migrate := &apis.TemplateOf(b.set.Workloads[len(b.set.Workloads)-1]).Spec
+		migrate.Volumes = b.web.Spec.Template.Spec.Volumes
+		migrate.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+		require.Equal(b, []string{"task2"}, b.tasks())
+		b.removeManifestFor(time.Hour)
+		b.mainContainer().Image = "app:1"
+		require.NotContains(b, b.tasks(), "task1")
+		require.Contains(b, b.running(), "web-0 main")
 	})
 }

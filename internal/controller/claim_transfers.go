@@ -109,12 +109,16 @@ func (w *workloads) restoredClaimOf(p *workloadPlan) (name string) {
 	return name
 }
 
-// forgetInstalledClaims forgets the restored claims that a workload has begun to use. A Job that only reads a claim does not count.
+// forgetInstalledClaims forgets a restored claim once a server has been available with it, or a Job that is no hook writes to it. Until
+// then, a failed install may be deleted and repeated.
 func (w *workloads) forgetInstalledClaims() {
 	for claim := range w.restoredClaims {
 		for _, p := range w.order {
 			uses := func(desired *corev1.Pod) bool {
-				return canWrite(desired, claim.Name) || !apps.RunsToCompletion(p.key.Kind) && pod.MountsClaim(&desired.Spec, claim.Name)
+				if apps.RunsToCompletion(p.key.Kind) {
+					return !p.isHook() && canWrite(desired, claim.Name)
+				}
+				return p.Status.Available > 0 && pod.MountsClaim(&desired.Spec, claim.Name)
 			}
 			if p.key.Namespace == claim.Namespace && slices.ContainsFunc(p.Pods, uses) {
 				w.setRestored(claim, false)
