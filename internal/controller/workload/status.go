@@ -98,6 +98,9 @@ func (r *reconciler) describeWait(status *apps.Status, update apps.Progress) {
 			awaited += " to listen on the target port of its Service"
 			obstacle = awaited
 		}
+		if reported.PassedEarly {
+			awaited += " to pass a regular run of its probe"
+		}
 		if reported.Evicted {
 			awaited += ", which is evicted"
 		}
