@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/introspection"
@@ -196,9 +197,9 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 		return "", err
 	}
 	token = newToken()
-	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+	isOwned := func(r *podsync.Report) bool { owner, _ := apps.OwnerOf(r.Pod); return owner == key }
+	err = a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		o := m.Workload(key)
-		isOwned := func(r *podsync.Report) bool { owner, _ := apps.OwnerOf(r.Pod); return owner == key }
 		if o == nil && kind == "Job" && slices.ContainsFunc(a.Snapshot().Pods.Started, isOwned) { // such as a one-off command
 			return nil, agentapi.NewStatusError(http.StatusConflict, "%s %q cannot be restarted: no manifest declares it", kind, name)
 		}
@@ -214,6 +215,14 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 		})
 		return nil, nil
 	})
+	// A new build waits for the hooks, which may need the workload. So a database that hangs restarts at once, with its present build.
+	for _, r := range a.Snapshot().Pods.Started {
+		isUnready := r.Status != nil && r.Status.Phase == corev1.PodRunning && !podutil.IsPodReadyConditionTrue(*r.Status)
+		if err == nil && len(builds) > 0 && isOwned(r) && isUnready {
+			_, _ = a.Restart(ctx, namespace, r.Pod.Name, nil) // it refuses only a pod that is stopping anyway
+		}
+	}
+	return token, err
 }
 
 // newToken returns a short request ID.

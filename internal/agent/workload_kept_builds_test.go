@@ -333,3 +333,63 @@ func TestTagThatAnotherWorkloadFollowsIsNotKept(t *testing.T) {
 		require.Empty(c, pod.DirectivesOf(c.getPod("worker-0")).Builds)
 	})
 }
+
+func TestRetryOfAFailedRestartStartsItsBuild(t *testing.T) {
+	for _, hasHooks := range []bool{true, false} {
+		withBuilds(t, func(b buildFixture) {
+			if hasHooks {
+				b.setMigration("pre-install,pre-upgrade", "task:1")
+			}
+			b.applyFor(2 * time.Minute)
+			b.moveTag("bad")
+			b.restartOf("web")
+			b.applyFor(time.Hour)
+			b.expect(apps.ReasonRolledBack, "web-0=1")
+		})
+	}
+}
+
+func TestUndoOfAFailedReleaseKeepsTheGoodBuild(t *testing.T) {
+	withBuilds(t, func(b buildFixture) {
+		b.setMigration("pre-install,pre-upgrade", "task:1")
+		b.setEdit("a")
+		b.applyFor(2 * time.Minute)
+		b.moveTag("bad")
+		b.setEdit("b")
+		b.applyFor(time.Hour)
+		b.expect(apps.ReasonRolledBack, "web-0=1")
+		b.setEdit("a")
+		b.apply()
+		require.Equal(b, "1", b.buildAfterCrash("web-0"))
+		b.expect(apps.ReasonAvailable, "web-0=1")
+	})
+}
+
+func TestFirstPodGetsTheBuildOfTheInstallHook(t *testing.T) {
+	for _, replicas := range []int32{1, 0} {
+		withBuilds(t, func(b buildFixture) {
+			b.web.Spec.Replicas = &replicas
+			b.setMigration("pre-install,pre-upgrade", "shop:dev")
+			b.applyFor(10 * time.Second)
+			b.moveTag("2")
+			b.applyFor(time.Minute)
+			b.web.Spec.Replicas = new(int32(1))
+			b.apply()
+			b.expect(apps.ReasonAvailable, "web-0=1")
+			require.Equal(b, "migrate2 -web-0 +web-0=2", b.restartOf("web"))
+		})
+	}
+}
+
+func TestUnreadyPodRestartsBeforeTheHooksThatMayNeedIt(t *testing.T) {
+	withBuilds(t, func(b buildFixture) {
+		b.mainContainer().ReadinessProbe = fileProbe("/ready")
+		b.install()
+		b.touch("web-0", "main", "/ready")
+		b.applyFor(time.Minute)
+		b.testAgent.remove("web-0", "main", "/ready")
+		b.applyFor(time.Minute)
+		b.moveTag("2")
+		require.Equal(b, "-web-0 +web-0=1 migrate2 -web-0 +web-0=2", b.restartOf("web"))
+	})
+}

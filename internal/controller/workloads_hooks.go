@@ -257,7 +257,7 @@ func (w *workloads) hookImagesOf(c *chart) map[string]pod.Inputs {
 	images := map[string]pod.Inputs{}
 	for _, h := range c.hooks {
 		run := w.states[h.plan.key].Runs[h.plan.key.Name]
-		isCurrent := run.Release > 0 && run.Release == apps.HookRelease(h.plan.object) && run.Result != nil
+		isCurrent := run.Release == apps.HookRelease(h.plan.object) && run.Result != nil
 		for _, i := range w.podsOf(h.plan.key) {
 			for _, ran := range i.Report.Observed.Containers {
 				if isCurrent && w.ownedPods[h.plan.key][i.Key.Name].Phase == corev1.PodSucceeded && ran.ExitCode == 0 {

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -56,8 +57,15 @@ func (r *reconciler) buildsAfterHooks() map[string]pod.Inputs {
 		clear(known)
 	}
 	// Pods that have run without a record, as under an earlier nodelet version, may be newer than the hooks.
-	if haveRun && (len(kept.Builds) > 0 || isNewVersion) {
+	hasNeverRun := len(kept.Builds) == 0 && len(r.rollout.ReleaseState.Good) == 0 && len(r.in.OwnedPods) == 0
+	if hasNeverRun || haveRun && (len(kept.Builds) > 0 || isNewVersion) {
 		maps.Copy(known, r.in.HookImages)
+	}
+	// The undo of a failed release must not leave its build for the next start of the pods that have kept the good one.
+	if !haveRun && isNewVersion && r.in.State.Rollout.ReleaseState.Failure != nil {
+		for tag, failed := range known {
+			known[tag] = cmp.Or(r.startedBuild(tag), failed)
+		}
 	}
 	kept.HookRelease, kept.Rebuilt = hooks.Upgrade.Release, false
 	return known

@@ -107,7 +107,7 @@ type Input struct {
 	Values pod.Inputs
 	Hooks  Hooks
 	// HasUpgradeHooks means that the workload's manifest has a Job or a Pod that runs at upgrades. HookImages has the image, by
-	// name, with which those hooks have succeeded for the latest upgrade.
+	// name, with which those hooks have succeeded for the install or the latest upgrade.
 	HasUpgradeHooks bool
 	HookImages      map[string]pod.Inputs
 	// HookBuilds is not set for an ordinary Job. It has the image builds that the workloads in the same manifest declare for their
