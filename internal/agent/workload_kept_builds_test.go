@@ -334,18 +334,23 @@ func TestTagThatAnotherWorkloadFollowsIsNotKept(t *testing.T) {
 	})
 }
 
-func TestRetryOfAFailedRestartStartsItsBuild(t *testing.T) {
+func TestFailedRestartIsRetriedLikeAFailedEdit(t *testing.T) {
 	for _, hasHooks := range []bool{true, false} {
-		withBuilds(t, func(b buildFixture) {
-			if hasHooks {
-				b.setMigration("pre-install,pre-upgrade", "task:1")
-			}
-			b.applyFor(2 * time.Minute)
-			b.moveTag("bad")
-			b.restartOf("web")
-			b.applyFor(time.Hour)
-			b.expect(apps.ReasonRolledBack, "web-0=1")
-		})
+		startsAfter := func(release func(b buildFixture)) (starts int) {
+			withBuilds(t, func(b buildFixture) {
+				if hasHooks {
+					b.setMigration("pre-install,pre-upgrade", "task:1")
+				}
+				b.applyFor(2 * time.Minute)
+				b.moveTag("bad")
+				release(b)
+				b.applyFor(20 * time.Minute)
+				b.expect(apps.ReasonRolledBack, "web-0=1")
+				starts = len(b.calls("StartContainer", "web-0"))
+			})
+			return starts
+		}
+		require.Equal(t, startsAfter(func(b buildFixture) { b.setEdit("a") }), startsAfter(func(b buildFixture) { b.restartOf("web") }))
 	}
 }
 

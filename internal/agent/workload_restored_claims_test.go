@@ -11,7 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -123,8 +125,9 @@ func TestRepeatedInstallStillSkipsTheJobs(t *testing.T) {
 		migrate.Volumes = b.web.Spec.Template.Spec.Volumes
 		migrate.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 		require.Equal(b, []string{"task2"}, b.tasks())
-		b.removeManifestFor(time.Hour)
+		b.removeManifestFor(time.Minute)
 		b.mainContainer().Image = "app:1"
+		b.handle(controller.ForgetWorkload{Key: apps.Key{Kind: "Job", Namespace: "shop", Name: "seed"}}) // as nodelet delete does
 		require.NotContains(b, b.tasks(), "task1")
 		require.Contains(b, b.running(), "web-0 main")
 	})

@@ -218,9 +218,9 @@ func (j *judge) planRetries(ended observation) {
 
 // isOnTrial reports whether a pod runs the release: it has the desired template, and runs something other than the good revision.
 // That can be a new template, a new build of the same tag, edited values, or other SidecarSets. It does not depend on the state, so
-// a pod that has yet to go back after a failure is on trial too.
+// a pod that has yet to go back after a failure is on trial too. A pod that awaits its retry is not, whatever its template.
 func (j *judge) isOnTrial(p *Pod) bool {
-	return p.Reached && (!j.runs(p, j.LastGood()) || hasLostTag(p))
+	return p.Reached && !j.awaitsRetry(p) && (!j.runs(p, j.LastGood()) || hasLostTag(p))
 }
 
 // isUnproven is narrower than isOnTrial. It also requires that no pod has been available with what this pod runs, so a pod that
