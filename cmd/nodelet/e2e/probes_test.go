@@ -71,6 +71,8 @@ func TestRealProbes(t *testing.T) {
 		require.False(t, n.isReady("shop"))
 		touch("up")
 		p := n.awaitReady("shop")
+		// An early pass may have made the pod ready. The liveness probe begins only after the regular run that confirms it.
+		n.holdsForResults(probeResult{"main", "Liveness", "successful"}, 1, "ready", isReady)
 		startupProbes := len(n.podOutput("startup"))
 
 		t.Run("a ready pod stays ready across agent restarts", func(t *testing.T) {
