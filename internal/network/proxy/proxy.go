@@ -176,9 +176,7 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 		}
 		return
 	}
-	if !isReady(r.Status) {
-		p.containerStops.clearFinished(r.Pod.UID)
-	}
+	p.containerStops.observe(r.Pod.UID, r.Observed.TakenAt, isReady(r.Status))
 	if phaseOrIPsChanged || p.affectsEndpoints(before.Pod, r.Pod) || before.Record.PassedEarly(before.Pod) != r.Record.PassedEarly(r.Pod) ||
 		isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
 		p.Wake()

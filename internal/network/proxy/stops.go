@@ -58,6 +58,7 @@ type drainState struct {
 	inProgress  int       // stops in progress
 	ended       time.Time // when the last one finished
 	terminating bool      // a serving container is getting its stop signal
+	observed    time.Time // when the runtime was asked for the pod's latest status
 	wasReady    bool
 	signalled   int // serving containers that have got their stop signal, and have not exited
 	// The pod may get traffic again between these times.
@@ -192,11 +193,14 @@ func (s *stopTracker) end(uid types.UID) {
 	}
 }
 
-// clearFinished clears the finished stops of an unready pod, so that it gets traffic as soon as it is ready again.
-func (s *stopTracker) clearFinished(uid types.UID) {
+// observe records a pod's status. It clears the finished stops of an unready pod, so that it gets traffic as soon as it is ready again.
+func (s *stopTracker) observe(uid types.UID, takenAt time.Time, ready bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pods[uid].inProgress == 0 {
+	if entry, known := s.pods[uid]; known && (ready || entry.inProgress > 0) {
+		entry.observed = takenAt
+		s.pods[uid] = entry
+	} else {
 		delete(s.pods, uid)
 	}
 }
@@ -222,7 +226,11 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, recheck time.Time)
 				recheck = change
 			}
 		}
-		if entry.inProgress == 0 && time.Since(entry.ended) >= drainingHoldTime {
+		hold := drainingHoldTime
+		if entry.terminating && entry.observed.Before(entry.ended) { // the pod is ready only because its status predates the exit
+			hold = applyTimeout
+		}
+		if entry.inProgress == 0 && time.Since(entry.ended) >= hold {
 			delete(s.pods, uid)
 		}
 	}

@@ -57,6 +57,23 @@ func TestOnlyPodLosesItsTrafficInTimeWithSlowRules(t *testing.T) {
 	})
 }
 
+// On a busy machine, the status that shows the exit may come long after the stop.
+func TestStoppedPodGetsNoTrafficOnItsOldStatus(t *testing.T) {
+	withSlowRules(t, 0, func(b *fixture) {
+		b.setPodStatus("b", corev1.ConditionTrue, nil)
+		b.BeginContainerStop("a", true, time.Second)()
+		time.Sleep(5 * drainingHoldTime)
+		require.Equal(b.t, "b", b.rules.currentEndpoints())
+
+		before, _ := b.Pods.Get("a")
+		inspected := before
+		inspected.Observed.TakenAt = time.Now()
+		b.PodChanged(before, inspected)
+		time.Sleep(2 * drainingHoldTime)
+		require.Equal(b.t, "ab", b.rules.currentEndpoints())
+	})
+}
+
 // hangingRules time out like a Table, which tries an update and then a replacement, while hangs is set.
 type hangingRules struct {
 	*fakeRules
