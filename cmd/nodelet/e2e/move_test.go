@@ -74,8 +74,9 @@ func TestInteropMoveToNewMachine(t *testing.T) {
 	})
 	n.mustRun(`set -e; nodelet images import - < gallery.tar
 		cp /usr/share/doc/nodelet/examples/application/shop.yaml site; git -C site init -q; git -C site add -A; git -C site commit -qm first`)
-	n.reconfigure("git: {interval: 1s, url: " + n.workDir + "/site}\n")
-	n.eventually("the commit is delivered", func() bool { return n.outputContains("applications", "gallery") })
+	settings := "git: {interval: 1s, url: " + n.workDir + "/site}\n"
+	n.reconfigure(settings)
+	n.eventually("the commit is delivered", func() bool { return strings.Contains(n.mustRun("nodelet applications"), "gallery") })
 	n.mustRun(`set -e; nodelet rollout status deployment/web statefulset/db job/migrate deployment/gallery job/once
 		nodelet exec db-0 -- psql -U postgres shop -c "insert into stock values (42)"`)
 
@@ -99,6 +100,7 @@ func TestInteropMoveToNewMachine(t *testing.T) {
 	n.eventually("the new agent responds", func() bool { return n.pods() != nil })
 	require.Empty(t, n.pods())
 	require.NotContains(t, n.mustRun("nodelet images"), "gallery")
+	n.configure(settings) // on a real machine, the archive has this file
 	n.followWithSystemctl(onNew)
 
 	n.follow(tutorialStep{"curl http://192.0.2.7:8080", "Welcome to the shop\n"})
