@@ -215,14 +215,21 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 		})
 		return nil, nil
 	})
-	// A new build waits for the hooks, which may need the workload. So a database that hangs restarts at once, with its present build.
-	for _, r := range a.Snapshot().Pods.Started {
-		isUnready := r.Status != nil && r.Status.Phase == corev1.PodRunning && !podutil.IsPodReadyConditionTrue(*r.Status)
-		if err == nil && len(builds) > 0 && isOwned(r) && isUnready {
-			_, _ = a.Restart(ctx, namespace, r.Pod.Name, nil) // it refuses only a pod that is stopping anyway
-		}
+	if err == nil && len(builds) > 0 {
+		a.restartUnready(ctx, isOwned)
 	}
 	return token, err
+}
+
+// restartUnready restarts the selected pods that run but are not ready, with their present builds. A new build waits for the hooks,
+// and those may need the workload, such as a database that hangs.
+func (a api) restartUnready(ctx context.Context, selects func(*podsync.Report) bool) {
+	for _, r := range a.Cache.Started() {
+		isRunning := r.Status != nil && r.Status.Phase == corev1.PodRunning
+		if selects(r) && isRunning && !podutil.IsPodReadyConditionTrue(*r.Status) {
+			_, _ = a.Restart(ctx, r.Pod.Namespace, r.Pod.Name, nil) // it refuses only a pod that is stopping anyway
+		}
+	}
 }
 
 // newToken returns a short request ID.

@@ -66,6 +66,14 @@ func (b buildFixture) install() {
 	require.Equal(b, "migrate1 +web-0=1", b.applyFor(2*time.Minute))
 }
 
+func (b buildFixture) installWithWorker() {
+	worker := deploymentOf(1, "shop:dev").(*appsv1.Deployment)
+	worker.Name = "worker"
+	b.put(worker)
+	b.setMigration("pre-install,pre-upgrade", "shop:dev")
+	b.applyFor(2 * time.Minute)
+}
+
 // restartOf restarts a Deployment, and returns the process events.
 func (b buildFixture) restartOf(name string) string {
 	_, err := b.a.RestartWorkload(b.Context(), "Deployment", "shop", name)
@@ -204,11 +212,7 @@ func TestOnlyAReleaseWithHooksChangesTheBuild(t *testing.T) {
 
 func TestHooksRunOnceForTheRestartsOfOneBuild(t *testing.T) {
 	withBuilds(t, func(b buildFixture) {
-		worker := deploymentOf(1, "shop:dev").(*appsv1.Deployment)
-		worker.Name = "worker"
-		b.put(worker)
-		b.setMigration("pre-install,pre-upgrade", "shop:dev")
-		b.applyFor(2 * time.Minute)
+		b.installWithWorker()
 		b.moveTag("2")
 		require.Equal(b, "migrate2 -web-0 +web-0=2", b.restartOf("web"))
 		events := b.restartOf("worker")
@@ -219,11 +223,7 @@ func TestHooksRunOnceForTheRestartsOfOneBuild(t *testing.T) {
 
 func TestWorkloadsGetTheBuildThatTheHookHasRun(t *testing.T) {
 	withBuilds(t, func(b buildFixture) {
-		worker := deploymentOf(1, "shop:dev").(*appsv1.Deployment)
-		worker.Name = "worker"
-		b.put(worker)
-		b.setMigration("pre-install,pre-upgrade", "shop:dev")
-		b.applyFor(2 * time.Minute)
+		b.installWithWorker()
 		b.moveTag("2")
 		b.setEdit("a")
 		b.applyFor(10 * time.Second)

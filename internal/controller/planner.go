@@ -201,7 +201,10 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 	in.Hooks = pl.hooksOf(p)
 	p.hooks = in.Hooks
 	in.HasUpgradeHooks = p.source.HookedOrigins[p.origin()]
-	if c := pl.charts[p.origin()]; c != nil && (in.Hooks.IsHook || !apps.RunsToCompletion(p.key.Kind)) {
+	switch c := pl.charts[p.origin()]; {
+	case in.Hooks.IsHook:
+		in.HookBuilds = pl.buildsOf(c)
+	case c != nil && in.HasUpgradeHooks && !apps.RunsToCompletion(p.key.Kind): // the workload keeps its builds
 		in.HookBuilds, in.HookImages = pl.buildsOf(c), pl.hookImagesOf(c)
 	}
 	decision := workload.Decide(in)

@@ -257,10 +257,15 @@ func (w *workloads) hookImagesOf(c *chart) map[string]pod.Inputs {
 	images := map[string]pod.Inputs{}
 	for _, h := range c.hooks {
 		run := w.states[h.plan.key].Runs[h.plan.key.Name]
-		isCurrent := run.Release == apps.HookRelease(h.plan.object) && run.Result != nil
+		if run.Release != apps.HookRelease(h.plan.object) || run.Result == nil {
+			continue
+		}
 		for _, i := range w.podsOf(h.plan.key) {
+			if w.ownedPods[h.plan.key][i.Key.Name].Phase != corev1.PodSucceeded {
+				continue
+			}
 			for _, ran := range i.Report.Observed.Containers {
-				if isCurrent && w.ownedPods[h.plan.key][i.Key.Name].Phase == corev1.PodSucceeded && ran.ExitCode == 0 {
+				if ran.ExitCode == 0 {
 					_, digest, _ := strings.Cut(ran.ImageID, "@")
 					images[ran.Image] = pod.Inputs{ImageID: ran.Inputs.ImageID, ImageDigest: digest}
 				}

@@ -46,11 +46,11 @@ func (i *Instance) progressedSince(before *Instance) bool {
 	inspected := i.IsObserved() != before.IsObserved() || i.inspectRequestedAt != before.inspectRequestedAt
 	// The status does not show the probes that complete a hot upgrade, so every report counts.
 	handingOver := latest.Pod.Annotations[pod.HandoverAnnotation] != ""
-	return statusChanged || inspected || handingOver || checkAdvanced(old.Record, latest.Record)
+	return statusChanged || inspected || handingOver || recordAdvanced(old.Record, latest.Record)
 }
 
-// checkAdvanced reports whether a worker has come further with a [pod.CheckRequest] or a probe, which the status may not show either.
-func checkAdvanced(old, latest pod.Record) bool {
+// recordAdvanced reports whether a worker has come further with a [pod.CheckRequest] or a probe, which the status may not show either.
+func recordAdvanced(old, latest pod.Record) bool {
 	for name, c := range latest.Containers {
 		if before := old.Containers[name]; c.Check != before.Check || c.Probed != before.Probed {
 			return true

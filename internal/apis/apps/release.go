@@ -22,7 +22,7 @@ type Release struct {
 	RanHooks bool `json:"ranHooks,omitempty"`
 	// SkippedHooks names the upgrade hooks that did not run, because the release returned to earlier versions.
 	SkippedHooks []string `json:"skippedHooks,omitempty"`
-	// ManifestDigest identifies the manifest of the release. It is empty for a new build of a followed tag, and for a release that was
+	// ManifestDigest identifies the manifest of the release. It is empty for a new build of a tag, and for a release that was
 	// replaced under nodelet 0.3.0 or earlier.
 	ManifestDigest string `json:"manifestDigest,omitempty"`
 	Provenance

@@ -110,11 +110,16 @@ func (r *reconciler) rank(rep *replica) int {
 // available with an earlier release. Such a release is not verified if it has once crashed, even if only during an outage. A resize
 // makes a pod unavailable for a while, but the pod still serves if its containers have kept running.
 func (r *reconciler) serves(rep *replica) bool {
-	keptRunning := len(rep.Containers) > 0 && !slices.ContainsFunc(rep.Containers, func(c revision.Container) bool {
-		return !c.Init && (c.RunningSince.IsZero() || r.in.Now.Wall.Sub(c.RunningSince) < r.firstReadyPeriod(rep))
-	})
-	works := r.verified(rep.revision) || ((rep.available || keptRunning) && rep.revision != r.declared.id)
+	works := r.verified(rep.revision) || (rep.revision != r.declared.id && (rep.available || r.hasKeptRunning(rep)))
 	return rep.ready() && works && !rep.SidecarsUpdating
+}
+
+// hasKeptRunning reports whether all long-running containers of a pod have run for as long as a first pod must be ready.
+func (r *reconciler) hasKeptRunning(rep *replica) bool {
+	period := r.firstReadyPeriod(rep)
+	return len(rep.Containers) > 0 && !slices.ContainsFunc(rep.Containers, func(c revision.Container) bool {
+		return !c.Init && (c.RunningSince.IsZero() || r.in.Now.Wall.Sub(c.RunningSince) < period)
+	})
 }
 
 // awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.

@@ -110,9 +110,9 @@ type Input struct {
 	// name, with which those hooks have succeeded for the install or the latest upgrade.
 	HasUpgradeHooks bool
 	HookImages      map[string]pod.Inputs
-	// HookBuilds is not set for an ordinary Job. It has the image builds that the workloads in the same manifest declare for their
-	// followed tags. A hook's pods get these builds by name, because the tag on the node refers to a build that has already
-	// worked, not to the new build.
+	// HookBuilds is set for a hook, and for a workload that keeps its builds. It has the builds that the workloads in the same manifest
+	// declare for their followed tags. A hook's pods get these builds by name, because the tag on the node refers to a build that has
+	// already worked, not to the new build.
 	HookBuilds tags.State
 	// Neighbours describes the pods of the other workloads in a pod's manifest file. SetVersion identifies the desired revision of a
 	// SidecarSet. Both functions are only passed on to package revision.

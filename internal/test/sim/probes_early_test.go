@@ -36,13 +36,13 @@ func (c *container) runsTemporaryServer(now simTime) bool {
 // checkRolloutsAwaitRegularPass checks that a workload counts no pod as available whose probes have passed only early.
 func (m countingManager) checkRolloutsAwaitRegularPass(status controller.Status) {
 	for _, v := range status.Workloads {
-		passed := 0
-		for key := range m.w.agent.manager.Pods.ByOwner[v.Key] {
-			if i := m.w.agent.manager.Pods.Entries[key].Active; i == nil || !i.IsReady() || !m.w.oracle.lacksRegularPass(i.Report.Pod.UID, i.Report.Observed) {
+		pods, passed := m.w.agent.manager.Pods, 0
+		for key := range pods.ByOwner[v.Key] {
+			if i := pods.Entries[key].Active; i == nil || !i.IsReady() || !m.w.oracle.lacksRegularPass(i.Report.Pod.UID, i.Report.Observed) {
 				passed++
 			}
 		}
-		if total := len(m.w.agent.manager.Pods.ByOwner[v.Key]); passed < total && v.Status.Available > passed {
+		if total := len(pods.ByOwner[v.Key]); passed < total && v.Status.Available > passed {
 			m.w.violate("INV-50", "%s has %d available pods, but regular runs have passed only in %d", v.Key, v.Status.Available, passed)
 		}
 	}
