@@ -335,8 +335,11 @@ func TestTagThatAnotherWorkloadFollowsIsNotKept(t *testing.T) {
 }
 
 func TestFailedRestartIsRetriedLikeAFailedEdit(t *testing.T) {
-	for _, hasHooks := range []bool{true, false} {
-		startsAfter := func(release func(b buildFixture)) (starts int) {
+	for name, release := range map[string]func(b buildFixture){
+		"edit":    func(b buildFixture) { b.setEdit("a") },
+		"restart": func(b buildFixture) { b.restartOf("web") },
+	} {
+		for _, hasHooks := range []bool{true, false} {
 			withBuilds(t, func(b buildFixture) {
 				if hasHooks {
 					b.setMigration("pre-install,pre-upgrade", "task:1")
@@ -346,11 +349,9 @@ func TestFailedRestartIsRetriedLikeAFailedEdit(t *testing.T) {
 				release(b)
 				b.applyFor(20 * time.Minute)
 				b.expect(apps.ReasonRolledBack, "web-0=1")
-				starts = len(b.calls("StartContainer", "web-0"))
+				require.Equal(b, 3, b.eventCounts("web")["RolledBack"], "%s: the trial and two retries", name)
 			})
-			return starts
 		}
-		require.Equal(t, startsAfter(func(b buildFixture) { b.setEdit("a") }), startsAfter(func(b buildFixture) { b.restartOf("web") }))
 	}
 }
 
