@@ -6,5 +6,5 @@
 //
 // Client translates requests with package convert, and delegates the rest: transport owns the gRPC connections, statusCache
 // caches statuses, imageManager applies pull policies and credentials, and pullScheduler shares and limits pulls.
-// processKiller and execSession kill the processes that the runtime fails to stop.
+// processKiller and execSession kill the processes that the runtime fails to stop. A [Process] uses containerd's own API.
 package runtime

@@ -5,32 +5,54 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path/filepath"
 
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/runtime"
 )
 
+// execPipesDir, in the run directory, has the pipes of the commands that the agent runs itself.
+const execPipesDir = "exec"
+
 // Stream implements server.Streams.
-func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
+func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (target server.StreamTarget, err error) {
 	report, started, found := a.Cache.Find(types.NamespacedName{Namespace: q.Namespace, Name: q.Pod})
 	if !found || (q.UID != "" && q.UID != report.Pod.UID) {
-		return nil, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
+		return target, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
 	}
 	if !started {
-		return nil, agentapi.NewStatusError(http.StatusBadRequest, "pod %q has not started yet%s", q.Pod, suspensionDetail(report))
+		return target, agentapi.NewStatusError(http.StatusBadRequest, "pod %q has not started yet%s", q.Pod, suspensionDetail(report))
 	}
-	text, err := a.streamURL(ctx, q, report)
+	var text string
+	if target.Process, err = a.process(ctx, q, report); err == nil && target.Process == nil {
+		if text, err = a.streamURL(ctx, q, report); err == nil {
+			target.URL, err = url.Parse(text)
+		}
+	}
 	if pod.ClassOf(err) == pod.ClassUnavailable {
-		return nil, fmt.Errorf("cannot connect to pod %q: %w", q.Pod, RuntimeUnreachable(a.Endpoint))
+		err = fmt.Errorf("cannot connect to pod %q: %w", q.Pod, RuntimeUnreachable(a.Endpoint))
 	}
-	if err != nil {
+	return target, err
+}
+
+// process prepares a command with input and no terminal, whose input CRI could cut off. It returns nil for any other request.
+func (a api) process(ctx context.Context, q agentapi.StreamRequest, report podsync.Report) (server.Process, error) {
+	container, _ := report.Observed.Latest(q.Container)
+	hasClass := ptr.Deref(report.Pod.Spec.RuntimeClassName, "") != ""
+	if q.Kind != agentapi.StreamExec || !q.Stdin || q.TTY || hasClass || container.State != pod.StateRunning {
+		return nil, nil //nolint:nilnil // CRI serves or refuses it
+	}
+	p, err := a.client.NewProcess(ctx, container.ID, q.Command, filepath.Join(a.StartupConfig.RunDirectory, execPipesDir))
+	if p == nil {
 		return nil, err
 	}
-	return url.Parse(text)
+	return p.Run, err
 }
 
 // RuntimeUnreachable returns the error for a command that needs the container runtime while it is down.

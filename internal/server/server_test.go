@@ -146,9 +146,9 @@ func (a *fakeAgent) LogHistory(q agentapi.LogHistoryRequest) (agentapi.LogStream
 	return a.log, a.err
 }
 
-func (a *fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
+func (a *fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (server.StreamTarget, error) {
 	a.streamRequest = q
-	return a.runtime, a.err
+	return server.StreamTarget{URL: a.runtime}, a.err
 }
 
 func get(t *testing.T, a server.Agent, path string) (code int, kind, body string) {

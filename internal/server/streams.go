@@ -35,7 +35,7 @@ func streamRoutes(mux *http.ServeMux, a Streams) {
 	}
 }
 
-// stream proxies a SPDY or WebSocket upgrade request to the runtime's streaming server.
+// stream proxies a SPDY or WebSocket upgrade request to the runtime's streaming server, unless the agent runs the command itself.
 func stream(a Streams, kind agentapi.StreamKind) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, err := streamRequest(kind, r)
@@ -43,16 +43,21 @@ func stream(a Streams, kind agentapi.StreamKind) http.HandlerFunc {
 			writeError(w, err)
 			return
 		}
-		location, err := a.Stream(r.Context(), q)
+		target, err := a.Stream(r.Context(), q)
 		if err != nil {
 			writeError(w, err)
 			return
 		}
 		logSession(r, q)
-		handler := proxy.NewUpgradeAwareHandler(location, &http.Transport{DialContext: dialStream}, false, true, responder{})
+		w = closingHijacker{w, r.Context()}
+		if target.Process != nil {
+			target.Process.serve(w, r, q)
+			return
+		}
+		handler := proxy.NewUpgradeAwareHandler(target.URL, &http.Transport{DialContext: dialStream}, false, true, responder{})
 		// The proxy logs an error even when the runtime closes the connection normally.
 		quiet := klog.NewContext(r.Context(), klog.Logger{})
-		handler.ServeHTTP(closingHijacker{w, r.Context()}, r.WithContext(quiet))
+		handler.ServeHTTP(w, r.WithContext(quiet))
 	}
 }
 

@@ -62,8 +62,14 @@ type PodQueries interface {
 // Streams connects clients to containers.
 type Streams interface {
 	Logs(q agentapi.LogRequest) (agentapi.LogStream, error)
-	// Stream returns the runtime's URL for exec, attach or port forwarding.
-	Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error)
+	// Stream prepares exec, attach or port forwarding.
+	Stream(ctx context.Context, q agentapi.StreamRequest) (StreamTarget, error)
+}
+
+// StreamTarget is either a URL of the runtime's streaming server, or a command that the agent runs itself.
+type StreamTarget struct {
+	URL     *url.URL
+	Process Process
 }
 
 // Commands stops, starts and restarts pods.

@@ -229,7 +229,7 @@ spec:
 // stdout runs a nodelet command that must succeed, and returns its stdout.
 func (n *node) stdout(args ...string) []byte {
 	n.t.Helper()
-	cmd := n.command(append(args, "--run-dir", filepath.Join(n.dir, "run"))...)
+	cmd := n.cli(args...)
 	var failure bytes.Buffer
 	cmd.Stderr = &failure
 	out, err := cmd.Output()

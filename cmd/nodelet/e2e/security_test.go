@@ -53,6 +53,7 @@ func (n *node) securityPod(name, podFields string, contexts map[string]string) s
 		c := corev1.Container{
 			Name: container, Image: "nodelet.local/busybox:groups", Command: []string{"sh", "-c", securityReportScript, container},
 			VolumeMounts: []corev1.VolumeMount{{Name: "out", MountPath: "/out"}},
+			WorkingDir:   "/out", Env: []corev1.EnvVar{{Name: "CONTAINER", Value: container}}, TTY: container == "plain",
 		}
 		require.NoError(n.t, yaml.UnmarshalStrict([]byte(context), &c.SecurityContext))
 		p.Spec.Containers = append(p.Spec.Containers, c)
@@ -174,8 +175,31 @@ func TestRealSecurity(t *testing.T) {
 		})
 		t.Run("enforced settings", func(t *testing.T) { n.testEnforced(t) })
 		t.Run("rejected settings", func(t *testing.T) { n.testRefused(t, c) })
+		t.Run("exec with input", func(t *testing.T) { n.testExecWithInput(t) })
 		n.removeAllPods()
 	})
+}
+
+// execReportScript prints what a command inherits from its container. attr/current is the AppArmor or SELinux label.
+const execReportScript = `grep -E '^(Umask|Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp)' /proc/self/status; pwd; env | sort; ulimit -a
+cd /proc/self; cat uid_map gid_map cgroup oom_score_adj; for ns in ns/*; do readlink $ns; done; cat attr/current 2>&1 || true`
+
+// testExecWithInput compares a command that the agent runs itself with one that CRI runs, in every running container.
+func (n *node) testExecWithInput(t *testing.T) {
+	t.Helper()
+	compared := 0
+	for name, p := range n.pods() {
+		for _, c := range p.Status.ContainerStatuses {
+			if c.State.Running != nil {
+				args := []string{name, "-c", c.Name, "--", "sh", "-c", execReportScript}
+				want := string(n.stdout(append([]string{"exec"}, args...)...))
+				require.Contains(t, want, "CapBnd")
+				require.Equal(t, want, string(n.stdout(append([]string{"exec", "-i"}, args...)...)), c.Name)
+				compared++
+			}
+		}
+	}
+	require.GreaterOrEqual(t, compared, 10)
 }
 
 func (n *node) testEnforced(t *testing.T) {

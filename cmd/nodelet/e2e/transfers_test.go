@@ -6,6 +6,9 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -61,23 +64,82 @@ func TestRealTransfersArriveWholeOrFail(t *testing.T) {
 			})
 		}
 		readers.Wait()
+	})
+}
 
-		// An upload that containerd cuts off fails, and the form that the message names works.
-		input, producer, err := os.Pipe()
+// TestRealExecGetsAllInput uses commands whose input containerd's CRI plugin would cut off.
+func TestRealExecGetsAllInput(t *testing.T) {
+	needs.Isolation(t)
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.configure("runtimeClasses: [{name: other, handler: runc}]\n")
+		n.start()
+		n.apply("site", siteDeployment)
+		n.apply("classed", strings.ReplaceAll(siteDeployment, "site", "classed")+"      runtimeClassName: other\n")
+		n.awaitReady("site-0")
+		command := func(script string, input io.Reader) *exec.Cmd {
+			cmd := n.cli("exec", "-i", "site-0", "--", "sh", "-c", script)
+			cmd.Stdin = input
+			return cmd
+		}
+		uploaded := func() string { return string(n.stdout("exec", "site-0", "--", "cat", "/dev/shm/file")) }
+		const upload = "exec cat >/dev/shm/file 2>&1"
+
+		for _, size := range append(slices.Repeat([]int{0, 1, 700}, 5), dumpBytes) {
+			require.NoError(t, command(upload, bytes.NewReader(make([]byte, size))).Run())
+			require.Len(t, uploaded(), size)
+		}
+
+		// The rest arrives long after both outputs have closed.
+		input, producer := io.Pipe()
+		go func() {
+			_, _ = producer.Write(make([]byte, 100_000))
+			time.Sleep(6 * time.Second)
+			fmt.Fprint(producer, "rest")
+			_ = producer.Close()
+		}()
+		require.NoError(t, command(upload, input).Run())
+		require.Len(t, uploaded(), 100_004)
+
+		// A command need not read its input.
+		endless, err := os.Open("/dev/zero")
 		require.NoError(t, err)
-		defer func() { _, _ = producer.Close(), input.Close() }()
-		fmt.Fprintln(producer, "the first half")
-		cut := n.cli("exec", "-i", "site-0", "--", "sh", "-c", "exec cat >/dev/shm/file")
-		cut.Stdin = input
-		message, err := cut.CombinedOutput()
+		defer func() { _ = endless.Close() }()
+		require.NoError(t, command("head -c 1", endless).Run())
+		output, err := command("echo out; sleep 1; echo err >&2; exit 3", endless).CombinedOutput()
+		require.EqualError(t, err, "exit status 3")
+		require.Equal(t, "out\nerr\nnodelet: command terminated with exit code 3\n", string(output))
+
+		// A pod with a runtime class keeps CRI, so the client must still report a possible loss.
+		n.awaitReady("classed-0")
+		classed := n.cli("exec", "-i", "classed-0", "--", "sh", "-c", "exec cat >/dev/null")
+		classed.Stdin = endless
+		output, err = classed.CombinedOutput()
 		require.Error(t, err)
-		require.Contains(t, string(message), "tee FILE")
+		require.Contains(t, string(output), "tee FILE")
 
-		upload := n.cli("exec", "-i", "site-0", "--", "tee", "/dev/shm/file")
-		upload.Stdin = bytes.NewReader(make([]byte, dumpBytes))
-		require.NoError(t, upload.Run())
-		size, err := n.cli("exec", "site-0", "--", "wc", "-c", "/dev/shm/file").Output()
+		output, err = n.cli("exec", "-i", "site-0", "--", "missing").CombinedOutput()
+		require.Error(t, err)
+		require.Contains(t, string(output), `"missing" is not in container`)
+		pipes := filepath.Join(n.dir, "run", "exec", "*")
+		countPipes := func() int { found, _ := filepath.Glob(pipes); return len(found) }
+		require.Zero(t, countPipes())
+
+		// If the agent is killed, the command's input ends, the client fails, and the next agent removes the pipes.
+		open, writer, err := os.Pipe()
 		require.NoError(t, err)
-		require.Equal(t, fmt.Sprintln(dumpBytes, "/dev/shm/file"), string(size))
+		defer func() { _, _ = writer.Close(), open.Close() }()
+		fmt.Fprint(writer, "half")
+		interrupted := command("cat >/dev/shm/file; echo , ended >>/dev/shm/file", open)
+		require.NoError(t, interrupted.Start())
+		n.eventually("the first half arrives", func() bool { return uploaded() == "half" })
+		n.kill()
+		require.Error(t, interrupted.Wait())
+		require.Equal(t, 1, countPipes())
+		n.start()
+		n.awaitReady("site-0")
+		require.Equal(t, "half, ended\n", uploaded())
+		require.Zero(t, countPipes())
 	})
 }

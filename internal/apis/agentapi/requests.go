@@ -63,6 +63,9 @@ const (
 	StreamPortForward StreamKind = "portForward"
 )
 
+// WholeInputHeader is in the response to an exec whose input the runtime cannot cut off.
+const WholeInputHeader = "Nodelet-Whole-Input"
+
 // StreamRequest is an exec, attach or port-forward request.
 type StreamRequest struct {
 	Kind           StreamKind

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -85,8 +84,8 @@ func (*fakeAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	return nil, agentapi.NewStatusError(http.StatusConflict, "%s", text)
 }
 
-func (*fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
-	return nil, agentapi.NewStatusError(http.StatusConflict, "%+v", q)
+func (*fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (server.StreamTarget, error) {
+	return server.StreamTarget{}, agentapi.NewStatusError(http.StatusConflict, "%+v", q)
 }
 
 // ServeHTTP serves a request as the admin user.

@@ -139,12 +139,12 @@ func (a *fakeAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	}, nil
 }
 
-func (a *fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
+func (a *fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (server.StreamTarget, error) {
 	a.streamRequest = q
 	if a.runtime == nil {
-		return nil, agentapi.NewStatusError(http.StatusNotFound, "no such pod")
+		return server.StreamTarget{}, agentapi.NewStatusError(http.StatusNotFound, "no such pod")
 	}
-	return a.runtime, nil
+	return server.StreamTarget{URL: a.runtime}, nil
 }
 
 func staticHandler(text string) http.Handler {

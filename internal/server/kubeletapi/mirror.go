@@ -3,7 +3,6 @@ package kubeletapi
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -47,9 +46,9 @@ func (a clusterAgent) Logs(q agentapi.LogRequest) (_ agentapi.LogStream, err err
 }
 
 // Stream implements server.Kubelet.
-func (a clusterAgent) Stream(ctx context.Context, q agentapi.StreamRequest) (_ *url.URL, err error) {
+func (a clusterAgent) Stream(ctx context.Context, q agentapi.StreamRequest) (_ server.StreamTarget, err error) {
 	if q.Pod, err = a.resolve(ctx, q.Namespace, q.Pod); err != nil {
-		return nil, err
+		return server.StreamTarget{}, err
 	}
 	return a.Kubelet.Stream(ctx, q)
 }

@@ -47,6 +47,18 @@ step serve a multi-tier application
 on 'nodelet apply -f /usr/share/doc/nodelet/examples/services.yaml'
 until_shows 'In stock: 42 apples' "$get_stock"
 
+step a command with input has the same confinement as one without, also with AppArmor
+# same_confinement POD compares a command that the agent runs itself with one that CRI runs, and prints its report.
+same_confinement() {
+	on 'bash -eu -s' <<END
+report='grep -E "^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp)" /proc/self/status; pwd; env | sort; cat /proc/self/uid_map /proc/self/attr/current'
+nodelet exec $1 -- sh -c "\$report" >/tmp/cri </dev/null
+nodelet exec -i $1 -- sh -c "\$report" </dev/null | diff /tmp/cri -
+cat /tmp/cri
+END
+}
+same_confinement front | grep 'cri-containerd.apparmor.d (enforce)'
+
 step check, and set up once more
 until_shows '^Nothing to do' 'nodelet setup'
 on 'nodelet check'
@@ -128,6 +140,7 @@ END
 	until_shows 'mapped +1/1 +Running' 'nodelet status'
 	# UID 0 maps to an unprivileged host range of 65536 IDs.
 	until_shows '^ +0 +[1-9][0-9]+ +65536$' 'nodelet logs mapped'
+	same_confinement mapped | grep -E '^ +0 +[1-9][0-9]+ +65536$'
 	until_shows 'In stock: ' "$get_stock"
 	on 'nodelet delete pod/mapped'
 fi

@@ -2,7 +2,9 @@ package stream
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"sync/atomic"
@@ -10,15 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// containerd closes the input of a process as soon as the process closes either output, as sh -c 'cat >FILE' does. The process then
-// reads a normal end of input, and succeeds. The client sees the same when a process exits without needing the rest of its input.
-//
-// The client cannot prevent the loss. containerd watches both outputs even if the client requests neither, begins to copy the input
-// only after the process has started, and acknowledges none of it. So even an input that was sent at once can be lost unnoticed.
+// CRI serves attach, and exec where the agent cannot run the command itself. containerd then ends the input as soon as the process closes
+// either output, and the process reads a normal end of input. The client can only guess at that loss, and misses it for a small input.
 
 // ErrInputCutOff means that a process has closed an output, or has exited, while its input was still arriving.
 var ErrInputCutOff = errors.New("the command exited or redirected its output before its input ended, so it may have missed some; " +
-	"to upload a file, use nodelet exec -i POD -- tee FILE <FILE >/dev/null")
+	"use a command that keeps its outputs open, such as tee FILE")
 
 // pipeBytes is how much input the runtime can always write to a process that does not read.
 const pipeBytes = 64 << 10
@@ -29,6 +28,7 @@ type trackedInput struct {
 	err error // the error that has ended r
 	// outputClosed is set when the process closes its first output.
 	outputClosed *atomic.Bool
+	fail         context.CancelCauseFunc
 
 	bytes   atomic.Int64
 	isWhole atomic.Bool
@@ -54,6 +54,10 @@ func (t *trackedInput) Read(p []byte) (n int, err error) {
 		n += count
 		t.bytes.Add(int64(count))
 		t.isWhole.Store(errors.Is(t.err, io.EOF) && !t.outputClosed.Load())
+	}
+	// client-go would pass an error on as a normal end of input. The input of nohup is not open for reading, and counts as empty.
+	if t.err != nil && !errors.Is(t.err, io.EOF) && !errors.Is(t.err, unix.EBADF) && TerminalOf(t.r) == nil {
+		t.fail(fmt.Errorf("cannot read the input: %w", t.err))
 	}
 	return n, t.err
 }

@@ -89,7 +89,7 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	wait := &outputWait{since: time.Now()}
 	options := remotecommand.StreamOptions{Stdout: checkedWriter{wait.pausedBy(s.Stdout), cancel}}
 	query.Set(corev1.ExecStdoutParam, "1")
-	input := &trackedInput{r: s.Stdin, outputClosed: &u.outputClosed}
+	input := &trackedInput{r: s.Stdin, outputClosed: &u.outputClosed, fail: cancel}
 	if s.Stdin != nil {
 		options.Stdin = input.start()
 		query.Set(corev1.ExecStdinParam, "1")
@@ -123,7 +123,7 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 		return context.Cause(ctx)
 	case err == nil && u.finalStatus.Load() == nil: // client-go treats a closed connection as success
 		return ErrLost
-	case err == nil && input.wasCutOff():
+	case err == nil && !u.keepsInput.Load() && input.wasCutOff():
 		return ErrInputCutOff
 	default:
 		return err

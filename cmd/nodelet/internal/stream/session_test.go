@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -21,6 +22,8 @@ import (
 	clientexec "k8s.io/client-go/util/exec"
 	"k8s.io/cri-streaming/pkg/streaming/remotecommand"
 	"k8s.io/utils/exec"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // runtimeIdleTimeout is containerd's default.
@@ -44,6 +47,8 @@ type fakeRuntime struct {
 	accepted chan net.Conn
 	// received counts the bytes that the client has sent.
 	received atomic.Int64
+	// isAgent makes it answer as an agent that runs the command itself.
+	isAgent bool
 }
 
 func (r *fakeRuntime) Read(p []byte) (int, error) {
@@ -74,6 +79,9 @@ func (r *fakeRuntime) exec(t *testing.T, s Session, p process) error {
 	close(r.accepted)
 	go func() {
 		_ = http.Serve(runtimeListener{r}, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			if r.isAgent {
+				w.Header().Set(agentapi.WholeInputHeader, "true")
+			}
 			options := &remotecommand.Options{Stdin: s.Stdin != nil, Stdout: true, Stderr: true}
 			remotecommand.ServeExec(w, req, p, "", "", "", nil, options, runtimeIdleTimeout, time.Minute, []string{"v4.channel.k8s.io"})
 		}))
@@ -223,6 +231,24 @@ func TestCommandFailsOnlyIfItsInputWasCutOff(t *testing.T) {
 			require.Equal(t, c.want, err)
 			require.Equal(t, c.reads, got.String())
 		})
+	}
+}
+
+func TestCommandOfTheAgentNeedNotReadItsInput(t *testing.T) {
+	r := fakeRuntime{isAgent: true}
+	require.NoError(t, r.exec(t, Session{Stdin: pipeWith(t, "x", false)}, func(io.Reader, io.WriteCloser, io.WriteCloser) error { return nil }))
+}
+
+func TestUnreadableInputFails(t *testing.T) {
+	for want, stdin := range map[error]io.Reader{
+		unix.EISDIR: openFile(t, t.TempDir(), os.O_RDONLY),
+		unix.EIO:    io.MultiReader(strings.NewReader("half"), iotest.ErrReader(unix.EIO)),
+	} {
+		r := fakeRuntime{isAgent: true}
+		require.ErrorIs(t, r.exec(t, Session{Stdin: stdin}, func(in io.Reader, _, _ io.WriteCloser) error {
+			_, err := io.Copy(io.Discard, in)
+			return err
+		}), want)
 	}
 }
 

@@ -30,6 +30,8 @@ type upgrader struct {
 	*spdy.SpdyRoundTripper
 
 	socket net.Conn
+	// keepsInput is set if the agent runs the command itself, so that the runtime cannot cut off its input.
+	keepsInput atomic.Bool
 	// outputs counts the open output streams. outputClosed is set with the end of the first, and outputEnded is closed with the last.
 	outputs      atomic.Int32
 	outputClosed atomic.Bool
@@ -74,6 +76,7 @@ func (u *upgrader) NewConnection(resp *http.Response) (httpstream.Connection, er
 		}
 		return nil, fmt.Errorf("the agent returned %s", resp.Status)
 	}
+	u.keepsInput.Store(resp.Header.Get(agentapi.WholeInputHeader) != "")
 	conn, err := u.SpdyRoundTripper.NewConnection(resp)
 	return connection{conn, u}, err
 }
