@@ -7,6 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// zfsSuperMagic identifies OpenZFS, which is not part of the kernel.
+const zfsSuperMagic = 0x2fc12fc1
+
 // ErrOtherMount means that a file is on another mount than the root of its tree.
 var ErrOtherMount = errors.New("it is a mount")
 
@@ -49,4 +52,23 @@ func (m Mount) Check(dir *os.File) error {
 		return ErrOtherMount
 	}
 	return err
+}
+
+// IsOnLocalDisk reports whether a file is on a known local file system. Those report the blocks that a file uses, and stamp each
+// change with this machine's clock, also a write through a memory map.
+func IsOnLocalDisk(dir int, name string) bool {
+	fd, err := unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd) //nolint:errcheck // it was only inspected
+	var fileSystem unix.Statfs_t
+	if unix.Fstatfs(fd, &fileSystem) != nil {
+		return false
+	}
+	switch uint32(fileSystem.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, zfsSuperMagic, unix.OVERLAYFS_SUPER_MAGIC:
+		return true
+	}
+	return false
 }

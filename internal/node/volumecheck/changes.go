@@ -24,8 +24,6 @@ const (
 	maxCheckTime = time.Minute
 	// maxChangePath limits the bytes of a path that a change names.
 	maxChangePath = 256
-	// zfsSuperMagic identifies OpenZFS, which is not part of the kernel.
-	zfsSuperMagic = 0x2fc12fc1
 )
 
 // FindChange returns the first change in the volumes of a container since the given time.
@@ -198,29 +196,10 @@ func (c *fileCheck) classify(dir int, name string) (isDir bool, _ pod.ChangeKind
 		return false, pod.ChangeInFile
 	}
 	if !slices.Contains(c.trusted, st.Dev) {
-		if !stampsEveryChange(dir, name) {
+		if !filetree.IsOnLocalDisk(dir, name) {
 			return false, pod.HiddenByFileSystem
 		}
 		c.trusted = append(c.trusted, st.Dev)
 	}
 	return isDir, ""
-}
-
-// stampsEveryChange reports whether the file system of a file stamps each change with this machine's clock, also a write through a
-// memory map.
-func stampsEveryChange(dir int, name string) bool {
-	fd, err := unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return false
-	}
-	defer unix.Close(fd) //nolint:errcheck // it was only inspected
-	var fileSystem unix.Statfs_t
-	if unix.Fstatfs(fd, &fileSystem) != nil {
-		return false
-	}
-	switch uint32(fileSystem.Type) {
-	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, zfsSuperMagic, unix.OVERLAYFS_SUPER_MAGIC:
-		return true
-	}
-	return false
 }
