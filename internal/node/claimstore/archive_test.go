@@ -43,6 +43,7 @@ func filterThrough(t *testing.T, input []byte, program string, args ...string) [
 
 // The claim has the files of the whole archive, so they must be there after each refusal and after each success.
 func TestCutArchiveNeverLosesAFile(t *testing.T) {
+	needs.Long(t)
 	unshare.Require(t)
 	for _, c := range []struct{ suffix, compressor, debianPackage string }{
 		{".tar", "", ""}, {".tgz", "gzip", "gzip"}, {".tar.bz2", "bzip2", "bzip2"}, {".tar.xz", "xz", "xz-utils"}, {".tar.zst", "zstd", "zstd"},

@@ -19,6 +19,7 @@ type Claims interface {
 	Dir(key types.NamespacedName) string
 	HasDir(key types.NamespacedName) bool
 	CreateDir(dir string) (created bool, err error)
+	DataID(key types.NamespacedName, path string) (id string, isRestored bool)
 }
 
 // CSI publishes the CSI volumes of a cluster's pods. csi.Manager implements it, and documents the methods.
@@ -44,6 +45,7 @@ func (noClaims) CheckUnlocked(types.NamespacedName, bool) error       { return n
 func (noClaims) Dir(types.NamespacedName) string                      { return "" }
 func (noClaims) HasDir(types.NamespacedName) bool                     { return false }
 func (noClaims) CreateDir(string) (bool, error)                       { return false, errors.ErrUnsupported }
+func (noClaims) DataID(types.NamespacedName, string) (string, bool)   { return "", false }
 
 // noEvents is the default of [Options.Events].
 type noEvents struct{}
