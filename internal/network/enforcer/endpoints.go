@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/network/policies"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -29,6 +30,11 @@ func sightingOf(r *podsync.Report) sighting {
 		if sandbox.NeedsStop(r.Record.Sandbox.Stopped) {
 			s.ips = append(s.ips, sandbox.IPs...)
 		}
+	}
+	// The runtime reports no address for a dead sandbox. The network lasts at least as long as the containers run. After that, the
+	// recorded address may belong to another pod.
+	if len(s.ips) == 0 && !r.Pod.Spec.HostNetwork && slices.ContainsFunc(r.Observed.Containers, pod.Container.Live) {
+		s.ips = slices.Clone(r.Record.Sandbox.IPs)
 	}
 	if s.at.IsZero() && r.Status != nil && !status.Terminal(r.Status.Phase) && !r.Pod.Spec.HostNetwork {
 		for _, ip := range r.Status.PodIPs {

@@ -36,6 +36,12 @@ func TestAddressBelongsToThePodSeenLast(t *testing.T) {
 	ready := pod.Sandbox{Ready: true, IPs: []string{"10.9.0.2"}}
 	stored := &podsync.Report{Pod: named("stored"), Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.9.0.2"}}}}
 	start := map[types.UID]sighting{"new": {pod: named("new"), ips: ready.IPs, at: at(2)}}
+	died := func(container pod.Container, hostNetwork bool) *podsync.Report {
+		r := observed("dead", 5, pod.Sandbox{})
+		r.Pod.Spec.HostNetwork, r.Record.Sandbox.IPs, r.Observed.Containers = hostNetwork, ready.IPs, []pod.Container{container}
+		return r
+	}
+	running, exited := pod.Container{State: pod.StateRunning}, pod.Container{State: pod.StateExited}
 	for name, tt := range map[string]struct {
 		reports []*podsync.Report
 		starts  map[types.UID]sighting
@@ -47,6 +53,9 @@ func TestAddressBelongsToThePodSeenLast(t *testing.T) {
 		"an outdated report":         {[]*podsync.Report{observed("new", 3, ready), observed("old", 1, ready)}, nil, "new 10.9.0.2"},
 		"a stop after the start":     {[]*podsync.Report{observed("new", 3, pod.Sandbox{ID: "stopped", IPs: ready.IPs})}, start, ""},
 		"a dead sandbox has network": {[]*podsync.Report{observed("old", 1, pod.Sandbox{IPs: ready.IPs})}, nil, "old 10.9.0.2"},
+		"containers outlive it":      {[]*podsync.Report{died(running, false)}, nil, "dead 10.9.0.2"},
+		"its address was reused":     {[]*podsync.Report{died(exited, false), observed("new", 3, ready)}, nil, "new 10.9.0.2"},
+		"it had the node's address":  {[]*podsync.Report{died(running, true)}, nil, ""},
 	} {
 		var got []string
 		for _, e := range endpointsOf(tt.reports, tt.starts) {
