@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // A hosts file has the lines that the kubelet would write, and then a block with the names of Services, so that those names also
@@ -19,11 +21,16 @@ const (
 )
 
 // servicesBlock returns the block for a pod whose hosts file has ownLines. The block leaves out the names that ownLines define,
-// because some resolvers return all matches. A pod that does not ask for the cluster's DNS gets no block: a DNS server in it would
-// pass the names on to clients that cannot reach a cluster IP.
+// because some resolvers return all matches. A pod that declares port 53, or does not ask for the cluster's DNS, gets no block: a DNS
+// server in it would pass the names on to clients that cannot reach a cluster IP.
 func servicesBlock(p *corev1.Pod, ownLines, services string) string {
 	if p.Spec.DNSPolicy == corev1.DNSNone || p.Spec.DNSPolicy == corev1.DNSDefault {
 		return ""
+	}
+	for c := range pod.Containers(&p.Spec) {
+		if slices.ContainsFunc(c.Ports, func(port corev1.ContainerPort) bool { return port.ContainerPort == 53 || port.HostPort == 53 }) {
+			return ""
+		}
 	}
 	return servicesBegin + withoutNames(shuffleHosts(services, p.UID), namesIn(ownLines)) + servicesEnd
 }

@@ -75,3 +75,22 @@ func TestHostsOrderDiffersBetweenPods(t *testing.T) {
 	}
 	require.Equal(t, map[string]bool{own + a + b: true, own + b + a: true}, seen)
 }
+
+func TestPodWithPort53GetsNoNamesOfServices(t *testing.T) {
+	const own, services = "10.88.0.2\tdns\n", "10.96.0.2\tnas\n"
+	const withBlock = own + servicesBegin + services + servicesEnd
+	declaring := func(port corev1.ContainerPort) []corev1.Container {
+		return []corev1.Container{{}, {Ports: []corev1.ContainerPort{{ContainerPort: 80}, port}}}
+	}
+	for name, c := range map[string]struct {
+		spec corev1.PodSpec
+		want string
+	}{
+		"container port": {corev1.PodSpec{Containers: declaring(corev1.ContainerPort{ContainerPort: 53})}, own},
+		"host port":      {corev1.PodSpec{Containers: declaring(corev1.ContainerPort{ContainerPort: 1053, HostPort: 53})}, own},
+		"sidecar":        {corev1.PodSpec{InitContainers: declaring(corev1.ContainerPort{ContainerPort: 53})}, own},
+		"other port":     {corev1.PodSpec{Containers: declaring(corev1.ContainerPort{ContainerPort: 5353})}, withBlock},
+	} {
+		require.Equal(t, c.want, withServicesReplaced(withBlock, &corev1.Pod{Spec: c.spec}, services), name)
+	}
+}
