@@ -81,8 +81,8 @@ func classifyStartError(err error) pod.Class {
 	return classOf(err)
 }
 
-// registryFailure returns the class and reason of a failed pull. A registry refuses an image in two ways: it denies access,
-// or it does not have the image. Any other failure counts as an outage of the registry, unless the node is at fault.
+// registryFailure returns the class and reason of a failed pull. A registry refuses an image in three ways: it denies access, it does not
+// have the image, or it names a blocked address. Any other failure counts as an outage of the registry, unless the node is at fault.
 func registryFailure(err error) (pod.Class, string) {
 	switch class := classOf(err); {
 	case messageContains(err, crierrors.ErrSignatureValidationFailed.Error()):
@@ -91,6 +91,8 @@ func registryFailure(err error) (pod.Class, string) {
 		return pod.ClassUnavailable, ReasonRegistry
 	case class == pod.ClassCancelled, class == pod.ClassDeadline, class == pod.ClassUnavailable: // the runtime, not the registry
 		return class, ReasonPull
+	case isBlockedAddress(err):
+		return pod.ClassInvalid, ReasonPull
 	case class == pod.ClassUnauthorized, accessDenied.MatchString(messageOf(err)): // first, because a denial often says "not found"
 		return pod.ClassUnauthorized, ReasonPull
 	case isForOtherPlatform(err), messageContains(err, "no space left on device", "failed to extract layer"):
@@ -110,6 +112,9 @@ var (
 )
 
 func isForOtherPlatform(err error) bool { return messageContains(err, "no match for platform") }
+
+// isBlockedAddress reports whether containerd has refused to follow a registry to its token service or to a redirect's target.
+func isBlockedAddress(err error) bool { return messageContains(err, "destination policy:") }
 
 // tlsAdvice returns the remedy for a failed TLS handshake, or "".
 func tlsAdvice(err error, registry string) string {
@@ -156,6 +161,9 @@ func explainPullError(class pod.Class, reason, image, credentialsFile string, er
 	switch advice := tlsAdvice(err, registry); {
 	case advice != "":
 		return fmt.Errorf("%s: %w", advice, err)
+	case isBlockedAddress(err):
+		return fmt.Errorf("%s names a token service or a redirect on plain HTTP or in another network, which containerd refuses: "+
+			"correct the registry's external URL (see nodelet help container-images): %w", registry, err)
 	case isForOtherPlatform(err):
 		return fmt.Errorf("it is for another architecture: build it for %s/%s: %w", goruntime.GOOS, goruntime.GOARCH, err)
 	case messageContains(err, "unexpected commit"):

@@ -85,3 +85,16 @@ func TestEveryPullFailureButARefusalIsAnOutage(t *testing.T) {
 		}
 	}
 }
+
+func TestBlockedAddressIsARefusal(t *testing.T) {
+	for _, err := range []error{
+		status.Error(codes.FailedPrecondition, `failed to authorize: failed to fetch anonymous token: destination policy: `+
+			`Get "http://r/token": callscreen: blocked http://r/token: scheme not permitted`),
+		status.Error(codes.Unknown, `authorization failed: destination policy: callscreen: blocked 10.0.0.1 port 443 (private): class not permitted`),
+	} {
+		class, reason := registryFailure(err)
+		require.Equal(t, pod.ClassInvalid, class)
+		require.Equal(t, ReasonPull, reason)
+		require.ErrorContains(t, explainPullError(class, reason, "r.example/web:1", "", err), "r.example names a token service or a redirect on plain HTTP")
+	}
+}

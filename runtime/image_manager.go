@@ -100,7 +100,7 @@ func (m *imageManager) prePull(ctx context.Context, image string, auths []Auth, 
 func (m *imageManager) fallBackToLocal(
 	ctx context.Context, name string, policy corev1.PullPolicy, r ImageRequest, failure error,
 ) (Image, error) {
-	if policy != corev1.PullAlways || isRefusal(failure) || ctx.Err() != nil {
+	if policy != corev1.PullAlways || pod.IsPullRefusal(failure) || ctx.Err() != nil {
 		return Image{}, failure
 	}
 	image, _, usable, err := m.localImage(ctx, name, r)
@@ -125,12 +125,6 @@ func (m *imageManager) fallBackToLocal(
 	pullErr := pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: %w", name, cause)
 	image.Instead = pullErr // why the local image is used
 	return image, nil
-}
-
-// isRefusal reports whether a pull has failed because access was denied, the image does not exist, or its signature is invalid.
-func isRefusal(err error) bool {
-	class := pod.ClassOf(err)
-	return class == pod.ClassUnauthorized || class == pod.ClassNotFound || pod.ReasonOf(err, "") == ReasonSignature
 }
 
 // localImage reports whether an image is on the node, and whether the pod may use it.

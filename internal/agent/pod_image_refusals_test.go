@@ -19,13 +19,15 @@ import (
 
 const expiredToken, withdrawnTag = "401 Unauthorized", "manifest unknown"
 
+const plainTokenService = "destination policy: callscreen: blocked http://registry/token: scheme not permitted"
+
 func alwaysPullingPod(name string) *corev1.Pod {
 	return editedPod(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].ImagePullPolicy = corev1.PullAlways })
 }
 
 func TestRefusedWorkloadStartsItsLastImage(t *testing.T) {
 	needs.Long(t)
-	for answer, class := range map[string]string{expiredToken: "unauthorized", withdrawnTag: "notfound"} {
+	for answer, class := range map[string]string{expiredToken: "unauthorized", withdrawnTag: "notfound", plainTokenService: "invalid"} {
 		withRollouts(t, 1, func(r *rolloutFixture) {
 			r.enablePullFallback()
 			r.mainContainer().ImagePullPolicy = corev1.PullAlways
@@ -69,6 +71,18 @@ func TestRefusedPodIgnoresMovedTag(t *testing.T) {
 		r.reboot()
 		r.expect(apps.ReasonAvailable, "web-0=2a") // its image now has only the name app:2
 		require.Contains(r, r.cause("PullRefused"), "the registry denies access to image app:1")
+	})
+}
+
+func TestPlainTokenServiceIsReportedAsRefusal(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.enablePullFallback()
+		r.mainContainer().ImagePullPolicy = corev1.PullAlways
+		r.apply()
+		r.refusePulls("app:1", plainTokenService)
+		r.reboot()
+		r.expect(apps.ReasonAvailable, "web-0=1")
+		require.Contains(r, r.cause("PullRefused"), "the registry names a plain HTTP address")
 	})
 }
 

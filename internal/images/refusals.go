@@ -31,7 +31,7 @@ type Refusal struct {
 	Container string
 	// Image is the name in the spec of the container or of its image volume.
 	Image string
-	// Class is pod.ClassUnauthorized or pod.ClassNotFound.
+	// Class is pod.ClassUnauthorized, pod.ClassNotFound, or pod.ClassInvalid for an address that containerd does not follow.
 	Class pod.Class
 	// Message is the error of the pull, with the registry's text.
 	Message string
@@ -71,10 +71,9 @@ func (m *Manager) newestPods() (pods []*corev1.Pod) {
 	return pods
 }
 
-// isRefusal reports whether a registry has denied access to an image, or does not have it. A bad signature does not count.
+// isRefusal reports whether a registry has refused an image. A bad signature does not count.
 func isRefusal(err error) bool {
-	class := pod.ClassOf(err)
-	return pod.ReasonOf(err, "") == runtime.ReasonPull && (class == pod.ClassUnauthorized || class == pod.ClassNotFound)
+	return pod.ReasonOf(err, "") == runtime.ReasonPull && pod.IsPullRefusal(err)
 }
 
 // fallBackToLastRun answers a refused pull with the image that the pod or its workload last ran, or else returns the refusal.

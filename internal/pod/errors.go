@@ -73,3 +73,10 @@ func ReasonOf(err error, fallback string) string {
 	}
 	return fallback
 }
+
+// IsPullRefusal reports whether a failed pull was refused, unlike in an outage: access is denied, the image does not exist, or the
+// runtime rejects the registry's answer.
+func IsPullRefusal(err error) bool {
+	class := ClassOf(err)
+	return class == ClassUnauthorized || class == ClassNotFound || class == ClassInvalid
+}

@@ -20,6 +20,9 @@ func refusalProblem(r images.Refusal) agentapi.Problem {
 	if r.Class == pod.ClassNotFound {
 		answer, remedy = "no longer has", "push the image again, or name another tag"
 	}
+	if r.Class == pod.ClassInvalid {
+		answer, remedy = "names a plain HTTP address or another network, which containerd refuses, for", "correct the registry's external URL"
+	}
 	return agentapi.Problem{
 		Kind: apps.ProblemPullRefused, Object: r.Owner.String(), Detail: r.Message,
 		Cause: "the registry " + answer + " image " + printable.Image(r.Image) + ", so container " + r.Container +

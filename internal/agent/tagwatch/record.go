@@ -37,9 +37,8 @@ func (r record) afterCheck(began time.Time, err error, advanced bool) record {
 		return r
 	}
 	r.FailingSince = cmp.Or(r.FailingSince, began)
-	isRefusal := pod.ClassOf(err) == pod.ClassUnauthorized || pod.ClassOf(err) == pod.ClassNotFound
 	// The checks of two followers for the same scheduled time count as one.
-	r.Persists = r.Persists || isRefusal || began.Sub(r.FailingSince) >= minInterval-time.Second
+	r.Persists = r.Persists || pod.IsPullRefusal(err) || began.Sub(r.FailingSince) >= minInterval-time.Second
 	return r
 }
 
