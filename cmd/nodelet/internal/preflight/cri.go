@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,18 @@ func (c *client) Close() error {
 		failures = append(failures, conn.Close())
 	}
 	return errors.Join(failures...)
+}
+
+// ProbeCRI returns the gRPC error of an endpoint that does not serve CRI.
+func (m Machine) ProbeCRI(ctx context.Context, endpoint string) error {
+	cri, err := m.Runtime(socketPath(endpoint), socketPath(endpoint))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_, err = cri.Version(ctx, &runtimeapi.VersionRequest{})
+	return cmp.Or(err, cri.Close())
 }
 
 // isCRIDisabled reports whether an error means that the socket does not serve CRI.

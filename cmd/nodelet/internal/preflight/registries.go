@@ -38,8 +38,9 @@ type registryConfig struct {
 type registrySettings struct {
 	// configPath is config_path, and file the file that sets it.
 	configPath, file string
-	// own are the older tables that exclude config_path.
-	own []string
+	// own are the older tables that exclude config_path, and ownFile is the last file that has one.
+	own     []string
+	ownFile string
 	// localPull is set if containerd pulls without its transfer service.
 	localPull bool
 }
@@ -69,7 +70,7 @@ func (r *runtimeInfo) checkRegistries(m Machine) []Result {
 		return []Result{warn(name,
 			"move them to "+hostsDir+"/HOST/hosts.toml, and logins to /var/lib/nodelet/config.json; then run nodelet setup; "+
 				"see nodelet help container-images",
-			"containerd ignores %s, because %s has settings of its own: %s", hostsDir, r.configFile, strings.Join(s.own, ", "))}
+			"containerd ignores %s, because %s has settings of its own: %s", hostsDir, s.ownFile, strings.Join(s.own, ", "))}
 	}
 	result := ok(name, "no settings; after nodelet setup, containerd reads them from %s", hostsDir)
 	if len(entries) > 0 {
@@ -104,15 +105,19 @@ func (r *runtimeInfo) readRegistrySettings(m Machine) (s registrySettings) {
 			s.localPull = s.localPull || plugin.LocalPull || plugin.DiscardLayers || plugin.SyncFS ||
 				!ptr.Deref(plugin.NoAnnotations, true) || ptr.Deref(plugin.MaxDownloads, defaultDownloads) != defaultDownloads
 			for host := range plugin.Registry.Mirrors {
-				s.own = append(s.own, dotted([]string{"registry", "mirrors", host}))
+				s.own, s.ownFile = append(s.own, dotted([]string{"registry", "mirrors", host})), path
 			}
 			for host := range plugin.Registry.Configs {
-				s.own = append(s.own, dotted([]string{"registry", "configs", host}))
+				s.own, s.ownFile = append(s.own, dotted([]string{"registry", "configs", host})), path
 			}
 		}
 		return c.Imports
 	}
-	for _, pattern := range read(r.configFile) {
+	imports := read(r.configFile)
+	if major, _, _ := parseVersion(r.version); imports == nil && major >= 2 {
+		imports = []string{"/etc/containerd/conf.d/*.toml"} // the default of 2.4.4, which patch releases bring to older branches
+	}
+	for _, pattern := range imports {
 		if !filepath.IsAbs(pattern) {
 			pattern = filepath.Join(filepath.Dir(r.configFile), pattern)
 		}

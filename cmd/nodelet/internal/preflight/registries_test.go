@@ -12,6 +12,7 @@ func TestRegistriesCheck(t *testing.T) {
 		set    = "  config_path = '/etc/containerd/certs.d'\n"
 		mirror = "mirrors.'docker.io'.endpoint = ['https://mirror.example.com']\n"
 		hosts  = hostsDir + "/r/hosts.toml"
+		dropIn = "/etc/containerd/conf.d/mirror.toml"
 	)
 	for name, c := range map[string]struct {
 		files           files
@@ -24,6 +25,9 @@ func TestRegistriesCheck(t *testing.T) {
 		"other path":      {files{containerdToml: v3 + "config_path = '/x'", hosts: "x"}, Warn, "ignores the settings in", ""},
 		"mirror":          {files{containerdToml: v2 + mirror}, Warn, `registry.mirrors."docker.io"`, ""},
 		"imported mirror": {files{containerdToml: "imports = ['d/*']", "/etc/containerd/d/a": v2 + mirror}, Warn, "settings of its own", ""},
+		"drop-in":         {files{containerdToml: v3, dropIn: v3 + mirror}, Warn, dropIn + " has settings of its own", ""},
+		"only a drop-in":  {files{dropIn: v3 + mirror}, Warn, "settings of its own", ""},
+		"no imports":      {files{containerdToml: "imports = []\n" + v3, dropIn: v3 + mirror}, OK, "no settings", "imports = []\n" + v3 + set},
 	} {
 		m := c.files.machine(t)
 		results := (&runtimeInfo{name: "containerd", version: "2.1.0", configFile: containerdToml}).checkRegistries(m)

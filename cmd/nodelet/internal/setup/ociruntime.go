@@ -4,13 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 )
-
-// rollbackTimeout bounds the restart of containerd after a failed switch.
-const rollbackTimeout = 2 * time.Minute
 
 // RuntimeSwitch is a change of the OCI runtime, as implemented by [preflight.RuntimeSwitch].
 type RuntimeSwitch interface {
@@ -53,15 +49,9 @@ func (m Machine) applySwitch(ctx context.Context, p *Plan, progress func(string)
 	}
 	if current, errRead := m.readFile(original.Path); errRead == nil &&
 		equalContent(current, original.Before) && !equalContent(current, original.After) {
-		return errors.Join(err, m.writeJournal(saved)) // the first write failed
+		return errors.Join(err, m.writeJournal(saved)) // the first write failed, or Apply has restored the file
 	}
-	progress("restoring " + original.Path + " and restarting containerd")
-	if errPut := m.writeFile(original.Path, original.Before); errPut != nil {
-		return fmt.Errorf("%w\n%w; restore it with nodelet setup --undo", err, errPut)
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout) //nolint:forbidigo // also after an interrupt
-	defer cancel()
-	return errors.Join(err, m.writeJournal(saved), m.Restart(ctx))
+	return errors.Join(err, m.restore(ctx, p.Files, saved, progress))
 }
 
 // tryAndSwitch records both steps in the journal, so that an undo also works after a crash between them.

@@ -25,6 +25,8 @@ type Machine struct {
 	JournalDir string
 	// Restart restarts the container runtime, and the agent if it runs.
 	Restart func(ctx context.Context) error
+	// ProbeCRI fails unless the runtime serves CRI. It is nil if Restart does not affect the runtime.
+	ProbeCRI func(ctx context.Context) error
 	// Reload makes the agent, if it runs, reload its configuration.
 	Reload func() error
 	Images Images

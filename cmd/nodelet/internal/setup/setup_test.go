@@ -7,9 +7,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
@@ -178,6 +182,65 @@ func TestInterrupted(t *testing.T) {
 	require.NoError(t, m.apply(m.Undo()))
 	require.Equal(t, map[string]string{"/a": "0"}, m.files())
 	require.NotContains(t, m.calls, "remove pause", "the image was never added")
+}
+
+func TestEditIsRestoredIfCRIIsGone(t *testing.T) {
+	disabled, down := status.Error(codes.Unimplemented, "no CRI"), status.Error(codes.Unavailable, "no socket")
+	failed := errors.New("systemctl failed")
+	for name, c := range map[string]struct {
+		before, restart, after error
+		isRestored             bool
+	}{
+		"CRI is gone":            {nil, nil, disabled, true},
+		"containerd stays down":  {nil, failed, down, true},
+		"CRI stays disabled":     {disabled, nil, disabled, true},
+		"enabling CRI breaks it": {disabled, failed, down, true},
+		"CRI is back late":       {nil, nil, nil, false},
+		"the agent stays down":   {nil, failed, nil, false},
+		"nothing was restarted":  {disabled, failed, disabled, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newMachine(t, t.TempDir())
+				require.NoError(t, m.apply(m.Plan(results(appendChange("/config.toml", "driver\n")))))
+				files := m.files()
+				undo, err := m.Undo()
+				require.NoError(t, err)
+				loaded, restartedAt := files, time.Time{}
+				m.Restart = func(context.Context) error {
+					loaded, restartedAt = m.files(), time.Now()
+					return c.restart
+				}
+				m.ProbeCRI = func(context.Context) error {
+					if restartedAt.IsZero() {
+						return c.before
+					} else if time.Since(restartedAt) < 10*time.Second {
+						return down
+					}
+					return c.after
+				}
+				err = m.apply(m.Plan(results(appendChange("/config.toml", "registry\n"), writeChange("/new", "x"))))
+				if !c.isRestored {
+					require.Equal(t, c.restart, err)
+					require.Equal(t, "driver\nregistry\n", m.files()["/config.toml"])
+					return
+				}
+				require.ErrorContains(t, err, "containerd serves no CRI")
+				require.Equal(t, files, loaded)
+				after, err := m.Undo()
+				require.NoError(t, err)
+				require.Equal(t, undo, after)
+			})
+		})
+	}
+}
+
+func TestUndoMayDisableCRI(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	require.NoError(t, m.apply(m.Plan(results(appendChange("/config.toml", "cri\n")))))
+	m.ProbeCRI = func(context.Context) error { return errors.New("no CRI") }
+	require.NoError(t, m.apply(m.Undo()))
+	require.Empty(t, m.files())
 }
 
 // A file that cannot be edited is reported, and the other changes are still planned.

@@ -79,6 +79,8 @@ A new standalone machine also gets imagePullFallback, and blockUplinkRouting if 
 			return fmt.Errorf("cannot set up this machine as uid %d: run it with sudo", machine.UID)
 		case o.root != "":
 			s.installer.Restart = func(context.Context) error { return nil } // this host's services do not belong to --machine-root
+		default:
+			s.installer.ProbeCRI = func(ctx context.Context) error { return machine.ProbeCRI(ctx, l.Config.ContainerRuntimeEndpoint) }
 		}
 		if o.undo {
 			return s.undo(cmd.Context())
