@@ -9,8 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/internal/test/unshare"
@@ -84,6 +86,105 @@ func TestImageVolumeOfAClusterPodStaysAnonymous(t *testing.T) {
 		s.send(pod.ClusterSource, databasePod("db", s.TempDir(), "/db"))
 		require.Equal(s, []int{1}, countAnonymousVolumes(s))
 		require.Len(s, s.calls("CreateContainer", ""), 1)
+	})
+}
+
+// seededImage returns an image that has a file in its VOLUME /db/data.
+func seededImage(t testing.TB, ref, id string) fakecri.Image {
+	t.Helper()
+	files := filepath.Join(t.TempDir(), "image")
+	require.NoError(t, os.Mkdir(files, 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(files, "seed"), nil, 0o600))
+	return fakecri.Image{Ref: ref, ID: id, Present: true, Volumes: map[string]string{"/db/data": files}}
+}
+
+func TestImageVolumeWithFilesBlocksTheStartUnlessItIsIgnored(t *testing.T) {
+	withAgent(t, databaseImage(t), fileSource, func(s *testAgent) {
+		s.cri.SetImage(seededImage(s, "db:1", "sha256:first"))
+		db := databasePod("db", s.TempDir(), "/db")
+		db.Spec.InitContainers = slices.Clone(db.Spec.Containers)
+		db.Spec.InitContainers[0].Name, db.Spec.InitContainers[0].VolumeMounts = "init", []corev1.VolumeMount{{Name: "disk", MountPath: "/disk"}}
+		initialize := func() {
+			s.send("file", db)
+			require.NoError(s, s.cri.ExitNamed(containerKey(s, "db", "init"), 0, "Completed"))
+		}
+		initialize()
+		s.advance(time.Minute)
+		s.restart()
+		s.send("file", db)
+		s.advance(time.Minute)
+		require.Equal(s, pod.ReasonFailedMount, s.waitingReason("db"), "the run of the init container does not count")
+		require.Contains(s, s.why(), `{name: disk, mountPath: "/db/data", subPath: "data"}`)
+
+		s.send("file", editedPod(db.DeepCopy(), func(p *corev1.Pod) {
+			metav1.SetMetaDataAnnotation(&p.ObjectMeta, pod.IgnoreProblemsAnnotation, apps.ProblemHiddenVolume)
+		}))
+		s.advance(6 * time.Minute)
+		require.Equal(s, []string{"db main"}, s.running())
+
+		s.send("file", db)
+		s.cri.SetImage(seededImage(s, "db:1", "sha256:second"))
+		s.bootAgain()
+		initialize()
+		s.advance(time.Minute)
+		require.Equal(s, []string{"db main"}, s.running(), "it has run the image")
+	})
+}
+
+func TestNewBuildMustNotHideTheDataOfItsPredecessor(t *testing.T) {
+	withAgent(t, databaseImage(t), fileSource, func(s *testAgent) {
+		db := databasePod("db", s.TempDir(), "/db")
+		s.send("file", db)
+		s.restart()
+		s.send("file", db)
+		s.cri.SetImage(seededImage(s, "db:1", "sha256:second"))
+		s.crash("db")
+		s.advance(time.Minute)
+		require.Equal(s, pod.ReasonFailedMount, s.waitingReason("db"))
+		s.send("file")
+		s.advance(time.Minute)
+	})
+}
+
+func TestWorkloadWithoutPodsKeepsItsHiddenVolume(t *testing.T) {
+	unshare.Require(t)
+	withRollouts(t, 1, func(r *rolloutFixture) {
+		r.cri.SetImage(seededImage(r, "app:1", "sha256:first"))
+		r.cri.SetImage(seededImage(r, "app:2", "sha256:second"))
+		db := databasePod("db", r.TempDir(), "/db")
+		r.web.Spec.Template.Spec.Volumes, r.mainContainer().VolumeMounts = db.Spec.Volumes, db.Spec.Containers[0].VolumeMounts
+		metav1.SetMetaDataAnnotation(&r.web.ObjectMeta, pod.IgnoreProblemsAnnotation, apps.ProblemHiddenVolume)
+		r.applyFor(15 * time.Minute)
+		r.expect(apps.ReasonAvailable, "web-0=1")
+
+		delete(r.web.Annotations, pod.IgnoreProblemsAnnotation)
+		r.web.Spec.Replicas = new(int32(0))
+		r.apply()
+		require.NoError(r, r.a.store.SaveEntries("ImageLastRun", nil, r.lastRunKeys())) // as in the state of 0.6.0
+		r.reboot()
+		r.web.Spec.Replicas = new(int32(1))
+		r.apply()
+		r.expect(apps.ReasonAvailable, "web-0=1")
+
+		require.NoError(r, r.runCommand("dump"))
+		r.advance(10 * time.Second)
+		require.Len(r, r.running(), 2, "a one-off command starts like its workload")
+
+		r.applyImage("2")
+		r.advance(15 * time.Minute)
+		require.Equal(r, "main=app:1", r.images("web-0"), "another image is refused, and the release is rolled back")
+	})
+}
+
+func TestImageVolumeWithFilesStartsOnTheNodeOfACluster(t *testing.T) {
+	withAgent(t, databaseImage(t), fileSource, func(s *testAgent) {
+		s.cri.SetImage(seededImage(s, "db:1", "sha256:first"))
+		s.stop()
+		s.joinCluster()
+		s.start()
+		defer s.closeReporter()
+		s.send("file", databasePod("db", s.TempDir(), "/db"))
+		require.Equal(s, []string{"db-edge main"}, s.running())
 	})
 }
 

@@ -11,10 +11,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/controller/revision"
 	"nodelet.dev/nodelet/internal/test/needs"
+	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestReleasedFilesHoldTheirSituations(t *testing.T) {
@@ -147,4 +150,33 @@ func requireApplicationsStay(s *testAgent) {
 	require.Contains(s, s.problems(), "HiddenVolume shop/deployment/hidden-volume")
 	s.crash("hidden-volume-0")
 	require.Equal(s, "main=db:1", s.images("hidden-volume-0"), "a workload that has run the image keeps starting")
+}
+
+// No revision has the new build, so only the stored pod shows that the workload has run the image.
+func TestHiddenVolumeOfAnEarlierVersionKeepsStarting(t *testing.T) {
+	needs.Long(t)
+	withUpgradedMachine(t, "v0.6.0", "applications", func(s *testAgent, manifests objects.Set) {
+		s.advance(time.Minute)
+		hosts, err := os.ReadFile(filepath.Join(s.a.components.Volumes.PodDir(s.uid("dns-0")), "etc-hosts"))
+		require.NoError(s, err)
+		require.NotContains(s, string(hosts), "balancer-pool", "the running DNS server loses the names of Services")
+
+		volumes := releasedImageVolumes(t, "v0.6.0")["docker.io/library/db:1"]
+		s.cri.SetImage(fakecri.Image{Ref: "db:1", ID: "sha256:rebuilt", Present: true, Volumes: volumes})
+		s.bootAgain()
+		s.sendSet(manifests)
+		s.advance(time.Minute)
+		require.Contains(s, s.running(), "hidden-volume-0 main", "after a reboot")
+
+		before := s.uid("hidden-volume-0")
+		i := slices.IndexFunc(manifests.Workloads, func(o apps.Object) bool { return o.GetName() == "hidden-volume" })
+		edited := manifests.Workloads[i].(*appsv1.Deployment).DeepCopy()
+		edited.Spec.Template.Spec.Hostname = "replaced"
+		manifests.Workloads = slices.Replace(slices.Clone(manifests.Workloads), i, i+1, apps.Object(edited))
+		s.sendSet(manifests)
+		s.advance(time.Minute)
+		require.NotEqual(s, before, s.uid("hidden-volume-0"))
+		require.Equal(s, "replaced", s.getPod("hidden-volume-0").Spec.Hostname)
+		require.Contains(s, s.running(), "hidden-volume-0 main", "in a new pod")
+	})
 }

@@ -2,17 +2,34 @@ package controller
 
 import (
 	"fmt"
+	"slices"
 
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/controller/revision"
 )
 
 // HasWorkloadState reports whether the node has the state of a workload.
 func (m *Manager) HasWorkloadState(key apps.Key) bool {
 	_, known := m.workloads.states[key]
 	return known
+}
+
+// AcceptsHiddenVolume reports whether a pod's owner ignores the problem HiddenVolume, or has a revision whose container has worked with
+// an image. Such a revision may have no pod, as before a rollback or with zero replicas.
+func (m *Manager) AcceptsHiddenVolume(p *corev1.Pod, container, imageID string) bool {
+	owner, annotations := objects.OwnerOf(p), p.Annotations
+	if manifest := m.pods.Sources.Workload(owner); manifest != nil {
+		annotations = manifest.GetAnnotations()
+	}
+	ignored, _ := apps.IgnoredProblems(annotations)
+	release := m.workloads.states[owner].Rollout.ReleaseState
+	return slices.Contains(ignored, apps.ProblemHiddenVolume) ||
+		slices.ContainsFunc(release.Proven(), func(r revision.Revision) bool { return r.Containers[container].ImageID == imageID })
 }
 
 // CheckDelete reports whether a workload has a pod of this name, and returns an error if the pod must not be deleted.

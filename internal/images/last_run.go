@@ -25,6 +25,8 @@ type lastRun struct {
 	// RefusalClass and RefusalMessage are set from a fallback to Ref until the owner's next successful pull.
 	RefusalClass   pod.Class `json:"refusalClass,omitempty"`
 	RefusalMessage string    `json:"refusalMessage,omitempty"`
+	// NeverHid means that no run is known in which a VOLUME of the image hid a durable volume. nodelet 0.6.0 did not record that.
+	NeverHid bool `json:"neverHid,omitempty"`
 }
 
 func newLastRun(p *corev1.Pod, image string) lastRun {
@@ -133,9 +135,25 @@ func (m *Manager) alwaysPulled(p *corev1.Pod, c *corev1.Container) (images []str
 	return images
 }
 
+// recordedImages returns the images of a container whose last run matters: for a refused pull, or for [Manager.MayHideVolume].
+func (m *Manager) recordedImages(p *corev1.Pod, c *corev1.Container) []string {
+	images := m.alwaysPulled(p, c)
+	if pod.WritesDurableVolume(&p.Spec, c) && !m.Config.Load().JoinsCluster() {
+		images = append(images, c.Image)
+	}
+	return images
+}
+
+// MayHideVolume reports whether a pod's owner keeps starting although a VOLUME of an image hides a durable volume, because the owner
+// has run that way before. The node of a cluster starts every such pod, like the kubelet.
+func (m *Manager) MayHideVolume(p *corev1.Pod, image string) bool {
+	run := m.lastRuns.get(p, image)
+	return run.Ref != "" && !run.NeverHid || m.Config.Load().JoinsCluster()
+}
+
 // RecordRun records the images from which a container was created. It does so even without the local fallback, which is often
 // enabled only once a registry refuses.
-func (m *Manager) RecordRun(p *corev1.Pod, container, ref string, mounts []pod.Mount) {
+func (m *Manager) RecordRun(p *corev1.Pod, container, ref string, mounts []pod.Mount, hidesVolume bool) {
 	c, _ := pod.Find(&p.Spec, container)
 	if c == nil {
 		return
@@ -144,21 +162,21 @@ func (m *Manager) RecordRun(p *corev1.Pod, container, ref string, mounts []pod.M
 	for _, mount := range mounts {
 		refs[mount.Image] = mount.ImageRef
 	}
-	for _, image := range m.alwaysPulled(p, c) {
-		m.lastRuns.update(p, image, func(r *lastRun) { r.Ref = refs[image] })
+	for _, image := range m.recordedImages(p, c) {
+		m.lastRuns.update(p, image, func(r *lastRun) { r.Ref, r.NeverHid = refs[image], (r.Ref == "" || r.NeverHid) && !hidesVolume })
 	}
 }
 
-// recordStoredRuns derives the first entries from the newest stored pods, which an earlier version of nodelet may have started.
+// recordStoredRuns derives missing entries from the newest stored pods, which an earlier version of nodelet may have started.
 func (m *Manager) recordStoredRuns() {
-	if !m.lastRuns.isEmpty() || m.Config.Load().JoinsCluster() {
+	if m.Config.Load().JoinsCluster() {
 		return
 	}
 	stored, _ := m.Store.All() // the agent reports unreadable pods
 	newestFirst := func(a, b pod.Instance) int { return compareAge(a.Pod, b.Pod) }
 	for _, instance := range slices.SortedFunc(slices.Values(stored), newestFirst) {
 		for c := range pod.Containers(&instance.Pod.Spec) {
-			for _, image := range m.alwaysPulled(instance.Pod, c) {
+			for _, image := range m.recordedImages(instance.Pod, c) {
 				ref := lastRefOf(instance.Record.Container(c.Name), image)
 				m.lastRuns.update(instance.Pod, image, func(r *lastRun) { r.Ref = cmp.Or(r.Ref, ref) })
 			}

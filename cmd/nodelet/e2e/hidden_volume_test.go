@@ -43,16 +43,26 @@ func TestRealHiddenVolume(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, os.RemoveAll(data)) })
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		apply := func(name, mountPath string) string {
+		applyWith := func(name, annotations, mountPath string, flags ...string) (string, error) {
 			cmd := n.command("apply", "--wait", "--name", name, "-f", "-",
 				"--config", n.config(), "--static-pod-path", n.manifests, "--run-dir", filepath.Join(n.dir, "run"))
-			cmd.Stdin = strings.NewReader(fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {terminationGracePeriodSeconds: 1,
+			cmd.Args = append(cmd.Args, flags...)
+			cmd.Stdin = strings.NewReader(fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s, annotations: {%s}}, spec: {terminationGracePeriodSeconds: 1,
   volumes: [{name: data, hostPath: {path: %q}}],
-  containers: [{name: main, image: "nodelet.local/db:1", command: [/bin/sleep, "3600"], volumeMounts: [{name: data, mountPath: %s}]}]}}`, name, data, mountPath))
+  containers: [{name: main, image: "nodelet.local/db:1", command: [/bin/sleep, "3600"], volumeMounts: [{name: data, mountPath: %s}]}]}}`, name, annotations, data, mountPath))
 			out, err := cmd.CombinedOutput()
-			require.NoError(t, err, "%s", out)
-			return string(out)
+			return string(out), err
 		}
+		apply := func(name, mountPath string) string {
+			out, err := applyWith(name, "", mountPath)
+			require.NoError(t, err, out)
+			return out
+		}
+		out, err := applyWith("db", "", "/db", "--timeout", "10s")
+		require.Error(t, err, out)
+		require.Contains(t, out, `mountPath: "/db/data", subPath: "data"`)
+		out, err = applyWith("db", "nodelet.dev/ignore-problems: HiddenVolume", "/db")
+		require.NoError(t, err, out)
 		require.Contains(t, apply("db", "/db"), "Warning: pod/db: the image of container main declares the VOLUME /db/data")
 		require.NoError(t, n.command("exec", "--run-dir", filepath.Join(n.dir, "run"), "db", "--", "/bin/sh", "-c", "echo > /db/empty/rows").Run())
 		require.FileExists(t, filepath.Join(data, "empty", "rows"), "a VOLUME without files is a part of the volume")

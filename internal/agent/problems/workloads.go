@@ -172,7 +172,7 @@ func (f *findings) addUnavailable(s subject, isRetrying bool) {
 	}
 	remedy := "see nodelet status " + s.name + " and nodelet logs " + s.name
 	if row.Status == pod.ReasonFailedMount {
-		remedy = "provide the disk, device or object that nodelet status " + s.name + " names"
+		remedy = "provide the disk, device, object or mount that nodelet status " + s.name + " names"
 	}
 	secrets, secretsCause := s.editedSecretsOfUnready(p), ""
 	if len(secrets) > 0 {

@@ -41,6 +41,8 @@ type Runtime struct {
 	PLEG           *pleg.PLEG
 	InitialListing *housekeeping.InitialListing
 	PodAPI         *access.PodServer // nil without podAPIAccess
+	// AcceptsHiddenVolume is controller.Manager.AcceptsHiddenVolume, called on the sync loop.
+	AcceptsHiddenVolume func(ctx context.Context, p *corev1.Pod, container, imageID string) bool
 }
 
 // Inspect returns the status of a pod. At startup it comes from the initial pod list.
@@ -122,6 +124,7 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 		return "", err
 	}
 	r.DNS.Prepare(ctx, p, req.Sandbox.ID, req.Sandbox.IPs)
+	var hidesVolume bool
 	err = r.Devices.Create(ctx, p, req.Name, func(edits pod.DeviceEdits) (err error) {
 		release, err := r.Images.HoldTag(ctx, p, req.Name)
 		if err != nil {
@@ -129,34 +132,43 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 		}
 		defer release()
 		req.Pod, req.Devices = r.Volumes.WithVolumeGroups(p), edits
-		if req.Mounts, err = r.replaceAnonymousVolumes(ctx, req); err == nil {
+		if req.Mounts, hidesVolume, err = r.replaceAnonymousVolumes(ctx, req); err == nil {
 			id, err = r.Client.CreateContainer(ctx, req)
 		}
 		return err
 	})
 	if err == nil {
-		r.Images.RecordRun(p, req.Name, req.ImageRef, req.Mounts)
+		r.Images.RecordRun(p, req.Name, req.ImageRef, req.Mounts, hidesVolume)
 	}
 	return id, err
 }
 
 // replaceAnonymousVolumes returns the mounts of a request, and those that keep an image's VOLUME from hiding a part of a durable volume.
-// They are not part of the spec, so a running container without them is not restarted.
-func (r Runtime) replaceAnonymousVolumes(ctx context.Context, req runtime.ContainerRequest) ([]pod.Mount, error) {
+// They are not part of the spec, so a running container without them is not restarted. hides reports whether such a VOLUME remains.
+func (r Runtime) replaceAnonymousVolumes(ctx context.Context, req runtime.ContainerRequest) (mounts []pod.Mount, hides bool, err error) {
 	c, _ := pod.Find(&req.Pod.Spec, req.Name)
 	if c == nil || pod.FromCluster(req.Pod) || !pod.WritesDurableVolume(&req.Pod.Spec, c) {
-		return req.Mounts, nil
+		return req.Mounts, false, nil
 	}
 	declared, err := r.DeclaredVolumes(ctx, req.ImageRef)
 	if err != nil || !slices.ContainsFunc(declared, func(path string) bool { return volumes.WouldHide(req.Pod, c, path) }) {
-		return req.Mounts, err
+		return req.Mounts, false, err
 	}
-	var mounts []pod.Mount
+	anonymous := volumes.AnonymousVolumes{Users: req.Sandbox.Users, MayHide: func() bool {
+		hides = true
+		p := req.Pod
+		if workload := p.Annotations[pod.CommandOfAnnotation]; workload != "" { // a one-off command starts if its workload does
+			p = p.DeepCopy()
+			p.Annotations[pod.WorkloadAnnotation] = workload
+		}
+		return r.Images.MayHideVolume(p, c.Image) || r.AcceptsHiddenVolume(ctx, p, c.Name, req.ImageRef)
+	}}
 	err = r.WithAnonymousVolumes(ctx, req, func(dirs map[string]string) (err error) {
-		mounts, err = r.Volumes.ReplaceAnonymous(ctx, req.Pod, c, req.Mounts, volumes.AnonymousVolumes{Dirs: dirs, Users: req.Sandbox.Users})
+		anonymous.Dirs = dirs
+		mounts, err = r.Volumes.ReplaceAnonymous(ctx, req.Pod, c, req.Mounts, anonymous)
 		return err
 	})
-	return mounts, err
+	return mounts, hides, err
 }
 
 // addAPIAccess adds the service account token and the KUBERNETES_SERVICE_* variables. They are not part of the spec, so

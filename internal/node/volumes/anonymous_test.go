@@ -34,7 +34,7 @@ func newImageVolumeTest(t *testing.T, mounts ...corev1.VolumeMount) *imageVolume
 	require.NoError(t, os.Mkdir(disk, 0o700))
 	p := testPod([]corev1.Volume{hostPathVolume("disk", disk, ""), emptyDirVolume("scratch")}, mounts...)
 	require.NoError(t, m.SetUp(t.Context(), p))
-	return &imageVolumeTest{t, m, p, disk, AnonymousVolumes{Dirs: map[string]string{}}}
+	return &imageVolumeTest{t, m, p, disk, AnonymousVolumes{Dirs: map[string]string{}, MayHide: func() bool { return true }}}
 }
 
 func diskAt(path string) corev1.VolumeMount { return corev1.VolumeMount{Name: "disk", MountPath: path} }
@@ -173,9 +173,26 @@ func TestImageVolumeMustBeADirectoryInTheVolume(t *testing.T) {
 	require.Equal(t, before, modeOf(t, outside))
 }
 
+func TestImageVolumeWithFilesNamesTheMountThatWorks(t *testing.T) {
+	for want, mount := range map[string]corev1.VolumeMount{
+		`{name: disk, mountPath: "/db/17/data", subPath: "17/data"}`:    diskAt("db/"),
+		`{name: disk, mountPath: "/db/17/data", subPath: "pg/17/data"}`: {Name: "disk", MountPath: "/db", SubPath: "pg"},
+	} {
+		s := newImageVolumeTest(t, mount)
+		s.declare("/db/17/data", "seed")
+		s.anonymous.MayHide = func() bool { return false }
+		_, err := s.replace()
+		require.ErrorContains(t, err, want)
+		require.Equal(t, pod.ReasonFailedMount, pod.ReasonOf(err, ""))
+	}
+	err := hiddenError(&corev1.Container{}, corev1.VolumeMount{MountPath: "/db", SubPathExpr: "$(POD)"}, "/db/data")
+	require.ErrorContains(t, err, `subPathExpr: "$(POD)/data"`)
+}
+
 func TestImageVolumeThatCannotBeInspectedStaysAnonymous(t *testing.T) {
 	s := newImageVolumeTest(t, diskAt("/db"))
 	s.anonymous.Dirs["/db/data"] = filepath.Join(t.TempDir(), "elsewhere")
+	s.anonymous.MayHide = func() bool { return false }
 	added, err := s.replace()
 	require.NoError(t, err)
 	require.Empty(t, added)
