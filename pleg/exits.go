@@ -40,7 +40,7 @@ func (e pendingExits) nextPoll(now time.Time) (next time.Time) {
 		if interval < usualExitLag {
 			interval /= 4
 		}
-		next = earliest(next, now.Add(min(max(interval, minExitPollInterval), maxExitPollInterval)))
+		next = pod.EarliestTime(next, now.Add(min(max(interval, minExitPollInterval), maxExitPollInterval)))
 	}
 	return next
 }

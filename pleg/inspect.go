@@ -32,7 +32,7 @@ func (p *PLEG) scheduleInspection(uid types.UID, delay time.Duration) *inspectio
 		heap.Push(&p.scheduled, in)
 	}
 	in.requestedAt = p.clock.Now()
-	in.due = earliest(in.due, in.requestedAt.Add(delay))
+	in.due = pod.EarliestTime(in.due, in.requestedAt.Add(delay))
 	if !in.running {
 		heap.Fix(&p.scheduled, in.index)
 	}
@@ -75,7 +75,7 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 	}
 
 	in.exits.prune(status, !in.due.IsZero(), now)
-	in.due = earliest(in.due, in.exits.nextPoll(now))
+	in.due = pod.EarliestTime(in.due, in.exits.nextPoll(now))
 	if at := in.relistStatus.TakenAt; !at.IsZero() && !at.Before(status.TakenAt) && statesDiffer(status, in.relistStatus) {
 		in.due = now
 	}

@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/host/sched"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // heartbeatPeriod bounds how long Run sleeps, so that a watchdog can distinguish an idle loop from a stuck loop.
@@ -107,18 +108,10 @@ func (p *PLEG) Run(ctx context.Context) {
 		now := p.clock.Now()
 		p.health.recordHeartbeat(now)
 		next := now.Add(heartbeatPeriod)
-		next = earliest(next, p.maintainStream(ctx, now))
-		next = earliest(next, p.startRelist(ctx, now))
-		next = earliest(next, p.startInspections(ctx, now))
+		next = pod.EarliestTime(next, p.maintainStream(ctx, now))
+		next = pod.EarliestTime(next, p.startRelist(ctx, now))
+		next = pod.EarliestTime(next, p.startInspections(ctx, now))
 		p.queue.ready.Wait(ctx, next.Sub(now))
 	}
 	p.calls.Wait()
-}
-
-// earliest returns the earlier of two deadlines. The zero time means no deadline.
-func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
 }

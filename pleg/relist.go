@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // minRelistInterval rate limits requested relists.
@@ -25,7 +27,7 @@ func (p *PLEG) scheduleRelist(delay time.Duration) {
 	if limit := p.relist.startedAt.Add(minRelistInterval); p.relist.synced && due.Before(limit) {
 		due = limit
 	}
-	p.relist.due = earliest(p.relist.due, due)
+	p.relist.due = pod.EarliestTime(p.relist.due, due)
 }
 
 // startRelist starts a relist that is due. It returns when the next relist is due, or zero while a relist runs.
@@ -60,7 +62,7 @@ func (p *PLEG) handleRelist(listed Listing, err error) {
 		return
 	}
 	p.relist.synced, p.relist.period = true, p.nextRelistPeriod()
-	p.relist.due = earliest(p.relist.due, now.Add(p.relist.period))
+	p.relist.due = pod.EarliestTime(p.relist.due, now.Add(p.relist.period))
 
 	pods := make(Listing, len(listed))
 	maps.Copy(pods, listed)

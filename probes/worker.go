@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/probetiming"
 )
@@ -64,7 +65,7 @@ func (m *Manager) newWorker(p *corev1.Pod, t *ProbeTarget, inbox Inbox) *worker 
 // run probes periodically until the result is final or ctx is cancelled.
 func (w *worker) run(ctx context.Context) {
 	schedule := probetiming.New(w.pod, &w.target, time.Now(), jitter)
-	for sleepUntil(ctx, schedule.Due()) {
+	for host.Sleep(ctx, time.Until(schedule.Due())) {
 		run := w.doScheduledProbe(ctx, &schedule)
 		if ctx.Err() != nil {
 			return // discard the result of an interrupted run
@@ -93,16 +94,6 @@ func (w *worker) doScheduledProbe(ctx context.Context, schedule *probetiming.Sch
 		defer cancel()
 	}
 	return w.doProbe(ctx)
-}
-
-// sleepUntil returns true at the given time, or false as soon as ctx is done.
-func sleepUntil(ctx context.Context, at time.Time) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(time.Until(at)):
-		return true
-	}
 }
 
 // probeRun is the outcome of one run. If the probe could not be run, result is None, and err says why.

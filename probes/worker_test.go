@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -39,7 +40,7 @@ func (s *startingServer) probe(ctx context.Context) (r Result, output string, er
 	if at >= s.listensAt && (at < s.sickFrom || at >= s.sickUntil) {
 		return Success, "", nil
 	}
-	if !sleepUntil(ctx, time.Now().Add(s.failAfter)) {
+	if !host.Sleep(ctx, s.failAfter) {
 		s.cancelled++
 	}
 	if s.rejects {

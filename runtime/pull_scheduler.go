@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -88,10 +89,7 @@ func (s *pullScheduler) join(ctx context.Context, key pullKey, prePull bool) *sh
 	created := &sharedPull{key: key, done: make(chan struct{}), abandoned: make(chan struct{}), waiters: 1, prePull: prePull, callerCtx: ctx}
 	s.active[key] = created
 	s.queue = append(s.queue, created)
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	host.Notify(s.wake)
 	return created
 }
 

@@ -66,7 +66,7 @@ func (c *fetchCache[V]) sync(ctx context.Context, desired fetchFuncs[V], now tim
 			i.next = time.Time{}
 			c.wg.Go(func() { c.run(ctx, key, fetch) })
 		}
-		next = earliest(next, i.next)
+		next = pod.EarliestTime(next, i.next)
 	}
 	return next
 }

@@ -42,13 +42,11 @@ func newMirrorPod(p *corev1.Pod, node *corev1.Node) *corev1.Pod {
 			v.VolumeSource = corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}
 		}
 	}
-	for _, list := range [][]corev1.Container{s.InitContainers, s.Containers} {
-		for i := range list {
-			list[i].EnvFrom = nil
-			for j := range list[i].Env {
-				if from := list[i].Env[j].ValueFrom; from != nil && (from.SecretKeyRef != nil || from.ConfigMapKeyRef != nil) {
-					list[i].Env[j].ValueFrom = nil
-				}
+	for c := range pod.Containers(s) {
+		c.EnvFrom = nil
+		for j := range c.Env {
+			if from := c.Env[j].ValueFrom; from != nil && (from.SecretKeyRef != nil || from.ConfigMapKeyRef != nil) {
+				c.Env[j].ValueFrom = nil
 			}
 		}
 	}

@@ -182,8 +182,8 @@ func (b *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set,
 	}
 	b.references.sync(ctx, all.references)
 	b.issuer.keepOnly(all.tokens)
-	next = earliest(b.tokens.sync(ctx, all.tokens, now), b.claims.sync(ctx, all.claims, now))
-	next = earliest(next, b.nodes.sync(ctx, uids, now))
+	next = pod.EarliestTime(b.tokens.sync(ctx, all.tokens, now), b.claims.sync(ctx, all.claims, now))
+	next = pod.EarliestTime(next, b.nodes.sync(ctx, uids, now))
 	if b.nodes.awaitingFirstRead() {
 		return set, false, next
 	}
@@ -321,12 +321,4 @@ func (b *setBuilder) convertPod(p *corev1.Pod, started bool) *corev1.Pod {
 		}
 	}
 	return &out
-}
-
-// earliest returns the earlier of two times. Zero means never.
-func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
 }

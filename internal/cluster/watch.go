@@ -22,6 +22,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/clock"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -178,12 +179,7 @@ func (w *watch) Update(o any) error { return w.Add(o) }
 func (w *watch) put(o any) {
 	if o, ok := o.(object); ok {
 		o.SetManagedFields(nil) // often larger than the rest of the object
-		annotations := maps.Clone(o.GetAnnotations())
-		if annotations == nil {
-			annotations = map[string]string{}
-		}
-		annotations[pod.SourceAnnotation] = pod.ClusterSource
-		o.SetAnnotations(annotations)
+		o.SetAnnotations(apps.Merge(o.GetAnnotations(), map[string]string{pod.SourceAnnotation: pod.ClusterSource}))
 		w.objects[pod.KeyOf(o)] = o
 		w.failure = nil
 	}

@@ -6,9 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distribution/reference"
-
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -91,11 +90,7 @@ func fullName(name string) string {
 	if strings.HasPrefix(name, "sha256:") {
 		return name
 	}
-	full, err := reference.ParseDockerRef(name)
-	if err != nil {
-		return name
-	}
-	return full.String()
+	return pullprogress.FullName(name)
 }
 
 // updateUse returns the usage history updated from a listing, and whether it must be saved. It drops images that

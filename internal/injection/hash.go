@@ -3,12 +3,12 @@ package injection
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"maps"
 	"slices"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/rand"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -65,9 +65,7 @@ func WithRestartToken(set *kruise.SidecarSet, token string) *kruise.SidecarSet {
 		return set
 	}
 	out := *set
-	out.Annotations = map[string]string{}
-	maps.Copy(out.Annotations, set.Annotations)
-	out.Annotations[pod.RestartAnnotation] = token
+	out.Annotations = apps.Merge(set.Annotations, map[string]string{pod.RestartAnnotation: token})
 	return &out
 }
 

@@ -15,11 +15,9 @@ func WithResources(p, allocated *corev1.Pod) *corev1.Pod {
 	}
 	out := p.DeepCopy()
 	out.Spec.Resources = allocated.Spec.Resources.DeepCopy()
-	for _, list := range [][]corev1.Container{out.Spec.Containers, out.Spec.InitContainers} {
-		for i := range list {
-			if c, _ := Find(&allocated.Spec, list[i].Name); c != nil {
-				list[i].Resources = *c.Resources.DeepCopy()
-			}
+	for c := range Containers(&out.Spec) {
+		if other, _ := Find(&allocated.Spec, c.Name); other != nil {
+			c.Resources = *other.Resources.DeepCopy()
 		}
 	}
 	return out

@@ -146,6 +146,21 @@ func Statuses(p *corev1.Pod) []corev1.ContainerStatus {
 	return slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses)
 }
 
+// StatusOf returns the status of a container, which is empty when there is none. The pod's status may be nil.
+func StatusOf(s *corev1.PodStatus, name string) corev1.ContainerStatus {
+	if s == nil {
+		return corev1.ContainerStatus{}
+	}
+	for _, list := range [][]corev1.ContainerStatus{s.InitContainerStatuses, s.ContainerStatuses, s.EphemeralContainerStatuses} {
+		for _, c := range list {
+			if c.Name == name {
+				return c
+			}
+		}
+	}
+	return corev1.ContainerStatus{}
+}
+
 // HasRunningContainer reports whether any container of a pod runs, including an init container.
 func HasRunningContainer(p *corev1.Pod) bool {
 	return slices.ContainsFunc(Statuses(p), func(s corev1.ContainerStatus) bool { return s.State.Running != nil })

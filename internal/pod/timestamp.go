@@ -82,3 +82,11 @@ func Earliest(a, b Timestamp) Timestamp {
 	}
 	return a
 }
+
+// EarliestTime is [Earliest] for wall times.
+func EarliestTime(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

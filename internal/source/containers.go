@@ -15,7 +15,7 @@ import (
 func containersOf(o objects.Object) iter.Seq2[*field.Path, *corev1.Container] {
 	return func(yield func(*field.Path, *corev1.Container) bool) {
 		if set, ok := o.(*kruise.SidecarSet); ok {
-			sidecarsOf(set)(func(path *field.Path, c *kruise.Container) bool { return yield(path, &c.Container) })
+			kruise.ContainerPaths(set)(func(path *field.Path, c *kruise.Container) bool { return yield(path, &c.Container) })
 			return
 		}
 		template := podGroupOf(o).template
@@ -28,14 +28,6 @@ func containersOf(o objects.Object) iter.Seq2[*field.Path, *corev1.Container] {
 		}
 		_ = yieldAll(path.Child("initContainers"), spec.InitContainers, yield) && yieldAll(path.Child("containers"), spec.Containers, yield) &&
 			yieldAll(path.Child("ephemeralContainers"), spec.EphemeralContainers, ephemeral)
-	}
-}
-
-// sidecarsOf yields the containers and init containers of a SidecarSet, with their paths.
-func sidecarsOf(set *kruise.SidecarSet) iter.Seq2[*field.Path, *kruise.Container] {
-	return func(yield func(*field.Path, *kruise.Container) bool) {
-		_ = yieldAll(field.NewPath("spec", "initContainers"), set.Spec.InitContainers, yield) &&
-			yieldAll(field.NewPath("spec", "containers"), set.Spec.Containers, yield)
 	}
 }
 

@@ -33,7 +33,7 @@ func invalidImageNames(o objects.Object) (hazards []Hazard) {
 	spec := field.NewPath("spec")
 	if set, ok := o.(*kruise.SidecarSet); ok {
 		volumes = set.Spec.Volumes
-		for path, c := range sidecarsOf(set) {
+		for path, c := range kruise.ContainerPaths(set) {
 			if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
 				check(path.Child("upgradeStrategy", "hotUpgradeEmptyImage"), c.UpgradeStrategy.HotUpgradeEmptyImage)
 			}

@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // seccomp returns a container's profile. It is Unconfined unless the container, the pod or the node sets a profile.
@@ -106,10 +108,8 @@ func needsRelabel(in ContainerInput, mount Mount) bool {
 		if filepath.Join("/", m.MountPath) != filepath.Join("/", mount.ContainerPath) {
 			continue
 		}
-		for i := range in.Pod.Spec.Volumes {
-			if v := &in.Pod.Spec.Volumes[i]; v.Name == m.Name {
-				return v.HostPath == nil && v.NFS == nil && v.Image == nil
-			}
+		if v, found := pod.FindVolume(&in.Pod.Spec, m.Name); found {
+			return v.HostPath == nil && v.NFS == nil && v.Image == nil
 		}
 	}
 	return true

@@ -11,11 +11,9 @@ func (t *Tracker) CountResize(before, after *corev1.Pod) {
 	if before.Spec.Resources != nil && after.Spec.Resources != nil {
 		t.countRequested(pod.ResourcesOf(before.Spec.Resources), pod.ResourcesOf(after.Spec.Resources))
 	}
-	for _, list := range [][]corev1.Container{after.Spec.InitContainers, after.Spec.Containers} {
-		for i := range list {
-			if old, _ := pod.Find(&before.Spec, list[i].Name); old != nil {
-				t.countRequested(pod.ResourcesOf(&old.Resources), pod.ResourcesOf(&list[i].Resources))
-			}
+	for c := range pod.Containers(&after.Spec) {
+		if old, _ := pod.Find(&before.Spec, c.Name); old != nil {
+			t.countRequested(pod.ResourcesOf(&old.Resources), pod.ResourcesOf(&c.Resources))
 		}
 	}
 }

@@ -117,16 +117,9 @@ func (p *projection) add(apiVersion, kind string, o objects.Object) {
 func (p *projection) setCreated(o objects.Object, latest time.Time) {
 	m := p.historyOf(o.GetUID())
 	if m.created.IsZero() {
-		m.created = earliest(latest, p.ManifestChangeTime(pod.Origin(o)))
+		m.created = pod.EarliestTime(latest, p.ManifestChangeTime(pod.Origin(o)))
 	}
 	o.SetCreationTimestamp(metav1.NewTime(m.created))
-}
-
-func earliest(a, b time.Time) time.Time {
-	if b.IsZero() || a.Before(b) {
-		return a
-	}
-	return b
 }
 
 func (p *projection) historyOf(uid types.UID) *objectHistory {

@@ -26,9 +26,9 @@ import (
 func (p *projection) addWorkload(w workload.Progress) {
 	o := withDefaults(w.Object)
 	o.SetUID(apps.KeyOf(o).UID())
-	latest := earliest(p.Now, w.State.FirstSeen)
+	latest := pod.EarliestTime(p.Now, w.State.FirstSeen)
 	for _, m := range w.OwnedPods {
-		latest = earliest(latest, m.Created.Wall)
+		latest = pod.EarliestTime(latest, m.Created.Wall)
 	}
 	p.setCreated(o, latest)
 	m := p.historyOf(o.GetUID())

@@ -169,13 +169,8 @@ func dumpOf(r *podsync.Report) podDump {
 // imagesOf returns the images of all containers by name.
 func imagesOf(spec *corev1.PodSpec) map[string]string {
 	out := map[string]string{}
-	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
-		for i := range list {
-			out[list[i].Name] = list[i].Image
-		}
-	}
-	for i := range spec.EphemeralContainers {
-		out[spec.EphemeralContainers[i].Name] = spec.EphemeralContainers[i].Image
+	for c := range pod.AllContainers(spec) {
+		out[c.Name] = c.Image
 	}
 	return out
 }

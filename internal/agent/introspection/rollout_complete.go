@@ -87,9 +87,7 @@ func (all runningPods) addStarts(r *agentapi.Rollout, key apps.Key) {
 	for _, report := range all[key] {
 		start := lastStart(report)
 		r.LastStart = pod.Latest(r.LastStart, start)
-		if !start.IsZero() && (r.OldestPodStart.IsZero() || start.Before(r.OldestPodStart)) {
-			r.OldestPodStart = start
-		}
+		r.OldestPodStart = pod.EarliestTime(r.OldestPodStart, start)
 	}
 }
 

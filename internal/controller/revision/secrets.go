@@ -101,9 +101,7 @@ func withSecretsOf(p *Pod, known map[string]provenSecrets) map[string]provenSecr
 // firstStart returns the start of the oldest running container. The init containers have completed just before it.
 func (p *Pod) firstStart() (first time.Time) {
 	for _, c := range p.Containers {
-		if !c.RunningSince.IsZero() && (first.IsZero() || c.RunningSince.Before(first)) {
-			first = c.RunningSince
-		}
+		first = pod.EarliestTime(first, c.RunningSince)
 	}
 	return first
 }

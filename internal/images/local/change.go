@@ -9,6 +9,8 @@ import (
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/errdefs"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/images/pullrecords"
 )
 
 // Changed is the result of Pin, Unpin or Remove.
@@ -162,11 +164,11 @@ func (i *Image) recordsToDelete(name string) (toDelete []string, gone bool) {
 		return toDelete, true
 	}
 	tagged := func(repo string) bool {
-		return slices.ContainsFunc(rest, func(n string) bool { return !strings.Contains(n, "@") && repository(n) == repo })
+		return slices.ContainsFunc(rest, func(n string) bool { return !strings.Contains(n, "@") && pullrecords.Repository(n) == repo })
 	}
 	var left []string
 	for _, n := range rest {
-		if strings.Contains(n, "@") && repository(n) == repository(name) && !tagged(repository(n)) {
+		if strings.Contains(n, "@") && pullrecords.Repository(n) == pullrecords.Repository(name) && !tagged(pullrecords.Repository(n)) {
 			toDelete = append(toDelete, n)
 		} else {
 			left = append(left, n)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/errdefs"
+
+	"nodelet.dev/nodelet/internal/images/pullrecords"
 )
 
 // candidate is an unpacked image, with the name that its archive gives it.
@@ -150,7 +152,7 @@ func isImported(record images.Image) bool {
 }
 
 func digestName(record images.Image) string {
-	return repository(record.Name) + "@" + record.Target.Digest.String()
+	return pullrecords.Repository(record.Name) + "@" + record.Target.Digest.String()
 }
 
 // addDigestName gives an image the name with its digest, as a pull does. That name is never pinned here, because it would keep the

@@ -11,9 +11,10 @@ import (
 
 	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/errdefs"
-	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 	"google.golang.org/grpc/metadata"
+
+	"nodelet.dev/nodelet/internal/images/pullprogress"
 )
 
 // containerd continues a partial layer for as long as a lease holds it, but its own lease ends with the pull. A pull that names
@@ -30,10 +31,7 @@ const (
 const resourceContent, resourceIngest = "content", "ingests"
 
 func partialLease(image string) leases.Lease {
-	if full, err := reference.ParseDockerRef(image); err == nil {
-		image = full.String()
-	}
-	return leases.Lease{ID: fmt.Sprintf("nodelet-pull-%.16x", sha256.Sum256([]byte(image)))}
+	return leases.Lease{ID: fmt.Sprintf("nodelet-pull-%.16x", sha256.Sum256([]byte(pullprogress.FullName(image))))}
 }
 
 // KeepPartial returns the context for a CRI pull whose downloads stay until [Client.DropPartial].

@@ -10,6 +10,7 @@ import (
 	"github.com/distribution/reference"
 
 	"nodelet.dev/nodelet/internal/apis/spelling"
+	"nodelet.dev/nodelet/internal/images/pullrecords"
 )
 
 // NotFoundError means that no image has the name.
@@ -108,7 +109,7 @@ func suggest(list []Image, want string) []string {
 		for _, name := range list[i].Names {
 			rank := spelling.Distance(name, want)
 			switch {
-			case repository(name) == repository(want):
+			case pullrecords.Repository(name) == pullrecords.Repository(want):
 			case base(name) == base(want):
 				rank += 1000 // after those of the same repository
 			case rank <= maxDistance:
@@ -127,16 +128,8 @@ func suggest(list []Image, want string) []string {
 	return out
 }
 
-func repository(name string) string {
-	named, err := reference.ParseNormalizedNamed(name)
-	if err != nil {
-		return name
-	}
-	return named.Name()
-}
-
 func base(name string) string {
-	name = repository(name)
+	name = pullrecords.Repository(name)
 	return name[strings.LastIndex(name, "/")+1:]
 }
 

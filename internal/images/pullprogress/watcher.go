@@ -65,7 +65,7 @@ func New(connect func(context.Context) (Source, error)) *Watcher {
 
 // Begin tracks a pull until end is called. stalled is called once if no data arrives for StallAfter.
 func (w *Watcher) Begin(image string, stalled func()) (end func()) {
-	name := fullName(image)
+	name := FullName(image)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f := w.pulls[name]
@@ -88,7 +88,7 @@ func (w *Watcher) Begin(image string, stalled func()) (end func()) {
 
 // Subscribe subscribes to the notices for an image until end is called.
 func (w *Watcher) Subscribe(image string, notify NotifyFunc) (end func()) {
-	name, sub := fullName(image), &subscriber{image, notify}
+	name, sub := FullName(image), &subscriber{image, notify}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.subscribers[name] == nil {
@@ -122,10 +122,10 @@ func (w *Watcher) Samples() map[string]Sample {
 func (w *Watcher) Waiting(image string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if f := w.pulls[fullName(image)]; f != nil {
+	if f := w.pulls[FullName(image)]; f != nil {
 		return f.tracker.Waiting()
 	}
-	if len(w.subscribers[fullName(image)]) > 0 && len(w.pulls) > 0 { // it has not got past maxParallelImagePulls
+	if len(w.subscribers[FullName(image)]) > 0 && len(w.pulls) > 0 { // it has not got past maxParallelImagePulls
 		return queuedMessage
 	}
 	return ""
@@ -253,8 +253,8 @@ func (w *Watcher) advance(samples map[string]Sample, now time.Time) (out []deliv
 	return out
 }
 
-// fullName normalizes a name as the runtime does.
-func fullName(name string) string {
+// FullName normalizes a name as the runtime does.
+func FullName(name string) string {
 	full, err := reference.ParseDockerRef(name)
 	if err != nil {
 		return name

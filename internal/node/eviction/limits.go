@@ -29,11 +29,9 @@ func HasStorageLimit(p *corev1.Pod) bool {
 
 // HasContainerStorageLimit reports whether any container has an ephemeral storage limit.
 func HasContainerStorageLimit(p *corev1.Pod) bool {
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			if !list[i].Resources.Limits.StorageEphemeral().IsZero() {
-				return true
-			}
+	for c := range pod.Containers(&p.Spec) {
+		if !c.Resources.Limits.StorageEphemeral().IsZero() {
+			return true
 		}
 	}
 	return false

@@ -5,31 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
-
-// statusOf returns the status of a container, which is empty when there is none.
-func statusOf(r podsync.Report, name string) corev1.ContainerStatus {
-	if r.Status == nil {
-		return corev1.ContainerStatus{}
-	}
-	for _, list := range [][]corev1.ContainerStatus{
-		r.Status.InitContainerStatuses, r.Status.ContainerStatuses,
-		r.Status.EphemeralContainerStatuses,
-	} {
-		for _, s := range list {
-			if s.Name == name {
-				return s
-			}
-		}
-	}
-	return corev1.ContainerStatus{}
-}
 
 // latestAttempt returns the number of a container's latest attempt that ran, according to the runtime status
 // (r.Observed) and the checkpoint (r.Record). It falls back to logs, the attempts that have a log file.
@@ -53,7 +33,7 @@ func latestAttempt(r podsync.Report, name string, logs []uint32) (attempt uint32
 // requestedAttempt returns the attempt that a log request refers to.
 func requestedAttempt(r podsync.Report, name string, previous bool, logs []uint32) (uint32, error) {
 	key := pod.KeyOf(r.Pod)
-	st := statusOf(r, name)
+	st := pod.StatusOf(r.Status, name)
 	newest, ran := latestAttempt(r, name, logs)
 	if !previous {
 		if !ran {
@@ -80,7 +60,7 @@ func requestedAttempt(r podsync.Report, name string, previous bool, logs []uint3
 // waitingToStartError is the error about a container that has not run.
 func waitingToStartError(r podsync.Report, name string) error {
 	reason := ""
-	switch w := statusOf(r, name).State.Waiting; {
+	switch w := pod.StatusOf(r.Status, name).State.Waiting; {
 	case w != nil:
 		reason = w.Reason
 	case len(r.Waits) > 0: // the reasons why the pod's sync is blocked
@@ -111,5 +91,5 @@ func containerFinished(r podsync.Report, name string) bool {
 		return false
 	}
 	return r.Phase >= pod.PhaseTerminated || status.Terminal(r.Status.Phase) ||
-		statusOf(r, name).State.Terminated != nil
+		pod.StatusOf(r.Status, name).State.Terminated != nil
 }

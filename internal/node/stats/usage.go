@@ -188,10 +188,8 @@ func (p *Provider) containerStats(m *measurement, apiPod *corev1.Pod, c runtime.
 
 // containerStartTime returns a running container's start time from the pod status.
 func containerStartTime(p *corev1.Pod, name string) metav1.Time {
-	for _, st := range pod.Statuses(p) {
-		if st.Name == name && st.State.Running != nil {
-			return st.State.Running.StartedAt
-		}
+	if running := pod.StatusOf(&p.Status, name).State.Running; running != nil {
+		return running.StartedAt
 	}
 	return metav1.Time{}
 }

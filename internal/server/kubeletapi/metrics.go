@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // samples are the metrics of one scrape. They are rebuilt each time, so no series outlives its pod.
@@ -130,8 +131,9 @@ func cadvisorMetrics(
 		// Queries select by the kubelet's cgroup path prefix.
 		id, namespace, name := "/kubepods/pod"+stats.PodRef.UID, stats.PodRef.Namespace, stats.PodRef.Name
 		for _, c := range stats.Containers {
-			image, container := imageOf(p, c.Name)
-			values := []string{c.Name, id + "/" + container, image, container, namespace, name}
+			status := pod.StatusOf(&p.Status, c.Name)
+			_, container, _ := strings.Cut(status.ContainerID, "://")
+			values := []string{c.Name, id + "/" + container, status.Image, container, namespace, name}
 			add(c.CPU, c.Memory, values...)
 			if c.Rootfs != nil {
 				fsUsage(c.Rootfs.Time, value(c.Rootfs.UsedBytes), values...)
@@ -144,21 +146,6 @@ func cadvisorMetrics(
 		network.add(stats.Memory.Time, extra.Interfaces, "", id, "", "", namespace, name)
 	}
 	return s
-}
-
-// imageOf returns a container's image and runtime ID.
-func imageOf(p *corev1.Pod, name string) (image, id string) {
-	for _, list := range [][]corev1.ContainerStatus{
-		p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses,
-	} {
-		for _, st := range list {
-			if st.Name == name {
-				_, id, _ = strings.Cut(st.ContainerID, "://")
-				return st.Image, id
-			}
-		}
-	}
-	return "", ""
 }
 
 // limitSeries are the container_spec metrics.
@@ -185,11 +172,9 @@ func newLimitSeries(s *samples, c *config.Configuration, labels []string) limitS
 
 func (l limitSeries) add(p *corev1.Pod, name string, values []string) {
 	allowed := corev1.ResourceList{}
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			if list[i].Name == name {
-				allowed = list[i].Resources.Limits
-			}
+	for c := range pod.Containers(&p.Spec) {
+		if c.Name == name {
+			allowed = c.Resources.Limits
 		}
 	}
 	l.memory(metav1.Time{}, float64(allowed.Memory().Value()), values...)
