@@ -1,6 +1,7 @@
 package probes
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"sync"
@@ -99,9 +100,7 @@ func New(ctx context.Context, o Options) *Manager {
 	if o.Observe == nil {
 		o.Observe = func(*corev1.Pod, string, ProbeKind, Result, time.Duration) {}
 	}
-	if o.UserAgent == "" {
-		o.UserAgent = DefaultUserAgent
-	}
+	o.UserAgent = cmp.Or(o.UserAgent, DefaultUserAgent)
 	ctx, cancel := context.WithCancel(ctx)
 	return &Manager{
 		opts: o, ctx: ctx, cancel: cancel, workers: map[types.UID]map[probeKey]*workerHandle{},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/reach"
@@ -31,10 +32,7 @@ func (m *Manager) newProber(t *ProbeTarget, timeout time.Duration) (prober, erro
 		return &tcpProber{address: address, timeout: timeout}, err
 	case probe.GRPC != nil:
 		address, err := reach.Address(t.Container, t.IP, "", intstr.FromInt32(probe.GRPC.Port))
-		service := ""
-		if probe.GRPC.Service != nil {
-			service = *probe.GRPC.Service
-		}
+		service := ptr.Deref(probe.GRPC.Service, "")
 		return &grpcProber{address: address, service: service, userAgent: m.opts.UserAgent, timeout: timeout}, err
 	}
 	return nil, pod.Errorf(pod.ClassInvalid, "", "the probe has no handler: set one of exec, httpGet, tcpSocket and grpc")

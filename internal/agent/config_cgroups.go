@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 
 	corev1 "k8s.io/api/core/v1"
@@ -53,10 +54,7 @@ func chooseDriver(reported, configured string) cgroups.Driver {
 }
 
 func cgroupRoot(cfg config.Configuration) string {
-	if cfg.CgroupRoot != "" {
-		return cfg.CgroupRoot
-	}
-	return cgroups.DefaultRoot(cfg.RootDirectory, config.Default().RootDirectory)
+	return cmp.Or(cfg.CgroupRoot, cgroups.DefaultRoot(cfg.RootDirectory, config.Default().RootDirectory))
 }
 
 // allocatableCgroupLimits returns the combined limit of all pods, if enforcement is configured. Hard eviction thresholds are

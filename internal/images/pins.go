@@ -3,6 +3,8 @@ package images
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"k8s.io/klog/v2"
@@ -63,11 +65,7 @@ func (p pins) pending() []string {
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the saved image pins")
 	}
-	var names []string
-	for name := range entries {
-		names = append(names, name)
-	}
-	return names
+	return slices.Collect(maps.Keys(entries))
 }
 
 // withClient calls f with a containerd client. It does nothing for other runtimes.

@@ -1,6 +1,7 @@
 package injection
 
 import (
+	"cmp"
 	"maps"
 
 	corev1 "k8s.io/api/core/v1"
@@ -26,9 +27,7 @@ func MergeNamespaces(declared, configured Namespaces) Namespaces {
 }
 
 func (n Namespaces) labelsOf(namespace string) labels.Set {
-	if namespace == "" {
-		namespace = metav1.NamespaceDefault
-	}
+	namespace = cmp.Or(namespace, metav1.NamespaceDefault)
 	out := labels.Set{}
 	maps.Copy(out, n[namespace])
 	out[corev1.LabelMetadataName] = namespace

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
@@ -68,8 +69,5 @@ func RetainedAnnotations(inj pod.Injection, before, after *kruise.SidecarSet) ma
 }
 
 func (in *injector) annotate(key, value string) {
-	if in.out.Annotations == nil {
-		in.out.Annotations = map[string]string{}
-	}
-	in.out.Annotations[key] = value
+	metav1.SetMetaDataAnnotation(&in.out.ObjectMeta, key, value)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 )
 
 // Kind is the role of a container in the lifecycle of its pod.
@@ -135,10 +136,7 @@ func ShouldRestart(spec *corev1.PodSpec, c *corev1.Container, exitCode int32) bo
 
 // GracePeriod returns the termination grace period of a pod in seconds.
 func GracePeriod(p *corev1.Pod) int64 {
-	if p.Spec.TerminationGracePeriodSeconds != nil {
-		return *p.Spec.TerminationGracePeriodSeconds
-	}
-	return corev1.DefaultTerminationGracePeriodSeconds
+	return ptr.Deref(p.Spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds)
 }
 
 // Statuses returns the statuses of all containers of a pod.

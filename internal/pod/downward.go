@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -47,9 +48,7 @@ func StartupDownwardAPIValues(p *corev1.Pod, c *corev1.Container) []string {
 			values = append(values, value)
 		} else if ref.ResourceFieldRef != nil {
 			selector := *ref.ResourceFieldRef
-			if selector.ContainerName == "" {
-				selector.ContainerName = c.Name
-			}
+			selector.ContainerName = cmp.Or(selector.ContainerName, c.Name)
 			value, _ := ResourceValue(p, &selector, nil) // creating the container reports an invalid reference
 			values = append(values, value)
 		}

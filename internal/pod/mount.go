@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
@@ -40,10 +41,7 @@ func HostPorts(spec *corev1.PodSpec) []HostPort {
 	seen := map[HostPort]bool{}
 	for c := range Containers(spec) {
 		for _, p := range c.Ports {
-			hp := HostPort{IP: normalizeHostIP(p.HostIP), Protocol: p.Protocol, Port: p.HostPort}
-			if hp.Protocol == "" {
-				hp.Protocol = corev1.ProtocolTCP
-			}
+			hp := HostPort{IP: normalizeHostIP(p.HostIP), Protocol: cmp.Or(p.Protocol, corev1.ProtocolTCP), Port: p.HostPort}
 			if hp.Port > 0 && !seen[hp] {
 				seen[hp] = true
 				ports = append(ports, hp)

@@ -243,17 +243,7 @@ func (c Container) Live() bool { return c.State == StateRunning || c.State == St
 
 // Live reports whether the pod has a ready sandbox or a live container.
 func (o Observation) Live() bool {
-	for _, s := range o.Sandboxes {
-		if s.Ready {
-			return true
-		}
-	}
-	for _, c := range o.Containers {
-		if c.Live() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(o.Sandboxes, func(s Sandbox) bool { return s.Ready }) || slices.ContainsFunc(o.Containers, Container.Live)
 }
 
 // Identity returns the identity that the newest sandbox carries.

@@ -7,6 +7,7 @@ import (
 	"iter"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 )
 
 // Keys of the Secrets that hold the credentials which a cluster issued for a projected volume.
@@ -37,11 +38,7 @@ func CredentialProjections(p *corev1.Pod) iter.Seq2[string, *corev1.VolumeProjec
 func IssuedName(p *corev1.Pod, s *corev1.VolumeProjection) string {
 	switch t, b := s.ServiceAccountToken, s.ClusterTrustBundle; {
 	case t != nil:
-		seconds := int64(0)
-		if t.ExpirationSeconds != nil {
-			seconds = *t.ExpirationSeconds
-		}
-		return fmt.Sprintf("token:%s:%d:%s", p.UID, seconds, t.Audience)
+		return fmt.Sprintf("token:%s:%d:%s", p.UID, ptr.Deref(t.ExpirationSeconds, 0), t.Audience)
 	case b != nil: // shared by pods with the same selection
 		return "trust:" + digest(b.Name, b.SignerName, b.LabelSelector, b.Optional)
 	case s.PodCertificate != nil:

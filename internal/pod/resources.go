@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelper "k8s.io/component-helpers/resource"
+	"k8s.io/utils/ptr"
 )
 
 // Resources are the resizable resources of a container or pod: CPU in millicores and memory in bytes. Zero means unset.
@@ -181,11 +182,7 @@ func (a AppliedResources) Covers(desired Resources) bool {
 
 // WithIntent returns a copy with the intent to resize one resource, or both if name is empty.
 func (a AppliedResources) WithIntent(name corev1.ResourceName, desired Resources) AppliedResources {
-	intent := a.Resources
-	if a.Intent != nil {
-		intent = *a.Intent
-	}
-	intent = intent.With(name, desired)
+	intent := ptr.Deref(a.Intent, a.Resources).With(name, desired)
 	a.Intent = &intent
 	return a
 }

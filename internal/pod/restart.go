@@ -110,12 +110,7 @@ func (r *Restart) Finished() bool {
 	if r == nil {
 		return true
 	}
-	for _, s := range r.Steps {
-		if s.State == RestartPending || s.State == RestartInProgress {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.Steps, func(s RestartStep) bool { return s.State == RestartPending || s.State == RestartInProgress })
 }
 
 // InProgress reports whether the restart of a container is in progress.
@@ -123,12 +118,7 @@ func (r *Restart) InProgress(container string) bool {
 	if r == nil {
 		return false
 	}
-	for _, s := range r.Steps {
-		if s.Container == container && s.State == RestartInProgress {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Steps, func(s RestartStep) bool { return s.Container == container && s.State == RestartInProgress })
 }
 
 // Replaces reports whether an unfinished step is going to replace a CRI container.
@@ -141,12 +131,7 @@ func (r *Restart) Replaces(c Container) bool {
 
 // Succeeded reports whether every container of the request was restarted.
 func (r *Restart) Succeeded() bool {
-	for _, s := range r.Steps {
-		if s.State != RestartDone {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.Steps, func(s RestartStep) bool { return s.State != RestartDone })
 }
 
 // String names the request and lists its steps.

@@ -1,6 +1,8 @@
 package podsync
 
 import (
+	"cmp"
+
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -25,9 +27,6 @@ type Report struct {
 
 // ReportFromCheckpoint returns the report of a pod that has not been inspected yet.
 func ReportFromCheckpoint(p *corev1.Pod, rec pod.Record) Report {
-	status := rec.Status
-	if status == nil {
-		status = &corev1.PodStatus{Phase: corev1.PodPending}
-	}
+	status := cmp.Or(rec.Status, &corev1.PodStatus{Phase: corev1.PodPending})
 	return Report{Pod: p, Status: status, Phase: rec.Phase, Deletion: rec.Deletion(), Record: rec}
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -118,15 +119,12 @@ func livenessHandler(a Health) http.HandlerFunc {
 // skips one.
 func readinessHandler(a Health) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		excluded := map[string]bool{}
-		for _, name := range r.URL.Query()["exclude"] {
-			excluded[name] = true
-		}
+		excluded := r.URL.Query()["exclude"]
 		var b strings.Builder
 		failed := 0
 		for _, c := range a.Checks(r.Context()) {
 			switch {
-			case excluded[c.Name]:
+			case slices.Contains(excluded, c.Name):
 				fmt.Fprintf(&b, "[+]%s excluded: ok\n", c.Name)
 			case c.Err != nil:
 				failed++

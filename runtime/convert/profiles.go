@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -84,10 +85,7 @@ func annotatedAppArmor(value string) *corev1.AppArmorProfile {
 }
 
 func localProfile(p *corev1.AppArmorProfile) string {
-	if p.LocalhostProfile == nil {
-		return "" // rejected by validation
-	}
-	return *p.LocalhostProfile
+	return ptr.Deref(p.LocalhostProfile, "") // nil is rejected by validation
 }
 
 // seLinux converts SELinux options. With nil, the runtime chooses the label.

@@ -21,14 +21,8 @@ type ImageUser struct {
 
 // containerSecurity returns the security context of a container. The container's fields override the pod's fields.
 func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityContext, error) {
-	sc := in.Container.SecurityContext
-	if sc == nil {
-		sc = &corev1.SecurityContext{}
-	}
-	podContext := in.Pod.Spec.SecurityContext
-	if podContext == nil {
-		podContext = &corev1.PodSecurityContext{}
-	}
+	sc := cmp.Or(in.Container.SecurityContext, &corev1.SecurityContext{})
+	podContext := cmp.Or(in.Pod.Spec.SecurityContext, &corev1.PodSecurityContext{})
 	out := &runtimeapi.LinuxContainerSecurityContext{
 		NamespaceOptions: namespaces(in.Pod, in.TargetID),
 		Privileged:       privileged(in.Container),

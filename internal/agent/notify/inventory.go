@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/utils/ptr"
+
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
@@ -45,10 +47,8 @@ func (m Message) withInventory(all *agentapi.Inventory) Message {
 
 // hasChanged ignores the time of the last fetch, which changes every minute. sent is nil until an inventory has been sent.
 func hasChanged(sent, now *agentapi.Inventory) bool {
-	untimed := func(g *agentapi.GitState) (out agentapi.GitState) {
-		if g != nil {
-			out = *g
-		}
+	untimed := func(g *agentapi.GitState) agentapi.GitState {
+		out := ptr.Deref(g, agentapi.GitState{})
 		out.Fetched = time.Time{}
 		return out
 	}

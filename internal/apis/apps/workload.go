@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -110,10 +111,7 @@ func ReplicaClaimName(template, podName string) string { return template + "-" +
 
 // CountOrDefault returns an optional count such as spec.replicas, which defaults to 1.
 func CountOrDefault(n *int32) int {
-	if n == nil {
-		return 1
-	}
-	return int(*n)
+	return int(ptr.Deref(n, 1))
 }
 
 // Claims expands the volumeClaimTemplates of a StatefulSet for each ordinal. The claims outlive the pods.

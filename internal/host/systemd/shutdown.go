@@ -1,6 +1,7 @@
 package systemd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -57,9 +58,7 @@ type ShutdownWatcher struct {
 
 // NewShutdownWatcher returns a watcher that is not yet connected.
 func NewShutdownWatcher(o ShutdownOptions) *ShutdownWatcher {
-	if o.DropInDir == "" {
-		o.DropInDir = logindDropInDir
-	}
+	o.DropInDir = cmp.Or(o.DropInDir, logindDropInDir)
 	return &ShutdownWatcher{o: o, changes: make(chan ShutdownSignal, 1)}
 }
 

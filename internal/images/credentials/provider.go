@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -241,11 +242,7 @@ func (p *provider) cached(repository string, now time.Time) (*matcher, bool) {
 func (p *provider) store(key string, m *matcher, now time.Time, d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for k, c := range p.cache {
-		if !now.Before(c.expires) {
-			delete(p.cache, k)
-		}
-	}
+	maps.DeleteFunc(p.cache, func(_ string, c cached) bool { return !now.Before(c.expires) })
 	if len(p.cache) >= maxCached {
 		clear(p.cache) // running the plugin again is cheap
 	}

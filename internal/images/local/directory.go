@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -262,11 +263,7 @@ func (d *Directory) list() ([]Archive, error) {
 		present[e.Name()] = true
 		archives = append(archives, Archive{Name: e.Name(), Size: info.Size(), ModTime: info.ModTime()})
 	}
-	for name := range d.attempts {
-		if !present[name] {
-			delete(d.attempts, name)
-		}
-	}
+	maps.DeleteFunc(d.attempts, func(name string, _ attempt) bool { return !present[name] })
 	d.history.prune(func(name string) bool { return present[name] || d.mayExist(name) })
 	slices.SortStableFunc(archives, func(a, b Archive) int { return a.ModTime.Compare(b.ModTime) })
 	return archives, nil
@@ -276,12 +273,8 @@ func isArchive(name string) bool {
 	if strings.HasPrefix(name, ".") {
 		return false // temporary files of rsync and editors
 	}
-	for _, suffix := range []string{".tar", ".tar.gz", ".tgz", ".tar.zst"} {
-		if strings.HasSuffix(name, suffix) {
-			return true
-		}
-	}
-	return false
+	suffixes := []string{".tar", ".tar.gz", ".tgz", ".tar.zst"}
+	return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(name, suffix) })
 }
 
 // load imports archives as one batch. It returns an error only if containerd is unavailable or ctx is done.

@@ -271,12 +271,7 @@ func (p *Proxy) TCPTargetPorts(target *corev1.Pod) (ports []uint16) {
 
 // SendsTo reports whether some Service sends traffic to a pod.
 func (p *Proxy) SendsTo(target *corev1.Pod) bool {
-	for _, s := range p.activeServices() {
-		if s.SendsTo(target) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.activeServices(), func(s services.Service) bool { return s.SendsTo(target) })
 }
 
 // pods returns the non-terminal pods, sorted by name.

@@ -234,11 +234,7 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, recheck time.Time)
 			delete(s.pods, uid)
 		}
 	}
-	for uid, at := range s.removedAt {
-		if time.Since(at) >= drainingHoldTime {
-			delete(s.removedAt, uid)
-		}
-	}
+	maps.DeleteFunc(s.removedAt, func(_ types.UID, at time.Time) bool { return time.Since(at) >= drainingHoldTime })
 	waiting, s.waiting = s.waiting, nil
 	if len(s.pods)+len(s.removedAt) == 0 {
 		return waiting, time.Time{}

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/pod"
@@ -52,18 +53,12 @@ func (p *Provider) measureNode(m *measurement) error {
 
 // memoryOf uses host-wide figures, because cgroup v2 has none for the root.
 func memoryOf(info procfs.Meminfo, at time.Time) *statsapi.MemoryStats {
-	value := func(v *uint64) uint64 {
-		if v == nil {
-			return 0
-		}
-		return *v
-	}
-	total := value(info.MemTotalBytes)
-	used := total - min(total, value(info.MemFreeBytes))
-	workingSet := used - min(used, value(info.InactiveFileBytes))
+	total := ptr.Deref(info.MemTotalBytes, 0)
+	used := total - min(total, ptr.Deref(info.MemFreeBytes, 0))
+	workingSet := used - min(used, ptr.Deref(info.InactiveFileBytes, 0))
 	return &statsapi.MemoryStats{
 		Time: metav1.NewTime(at), AvailableBytes: new(total - workingSet), UsageBytes: &used, WorkingSetBytes: &workingSet,
-		RSSBytes: new(value(info.AnonPagesBytes)),
+		RSSBytes: new(ptr.Deref(info.AnonPagesBytes, 0)),
 	}
 }
 
@@ -113,10 +108,8 @@ func (p *Provider) podStats(
 ) statsapi.PodStats {
 	out := statsapi.PodStats{
 		PodRef:     statsapi.PodReference{Name: apiPod.Name, Namespace: apiPod.Namespace, UID: string(apiPod.UID)},
+		StartTime:  ptr.Deref(apiPod.Status.StartTime, metav1.Time{}),
 		Containers: []statsapi.ContainerStats{},
-	}
-	if apiPod.Status.StartTime != nil {
-		out.StartTime = *apiPod.Status.StartTime
 	}
 	var sum cgroups.Stats
 	counters := PodCounters{Containers: map[string]cgroups.Stats{}}

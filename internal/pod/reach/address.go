@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"cmp"
 	"net"
 	"strconv"
 	"syscall"
@@ -14,9 +15,7 @@ import (
 // Address returns the host:port of a probe or hook. The host defaults to the pod IP, and a named port is resolved in c.
 // Errors have pod.ClassInvalid.
 func Address(c *corev1.Container, ip, host string, port intstr.IntOrString) (string, error) {
-	if host == "" {
-		host = ip
-	}
+	host = cmp.Or(host, ip)
 	if host == "" {
 		return "", pod.Errorf(pod.ClassInvalid, "", "the pod has no IP address")
 	}

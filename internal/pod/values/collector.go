@@ -54,12 +54,7 @@ func keysUnder(path string, items []corev1.KeyToPath) func(string) bool {
 		if len(items) == 0 {
 			return in(key)
 		}
-		for _, item := range items {
-			if item.Key == key && in(filepath.Clean(item.Path)) {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(items, func(item corev1.KeyToPath) bool { return item.Key == key && in(filepath.Clean(item.Path)) })
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -75,10 +76,7 @@ func checkMismatch(p *corev1.Pod, class *schedulingv1.PriorityClass) *Rejection 
 }
 
 func preemptionPolicy(class *schedulingv1.PriorityClass) corev1.PreemptionPolicy {
-	if class.PreemptionPolicy == nil {
-		return corev1.PreemptLowerPriority
-	}
-	return *class.PreemptionPolicy
+	return ptr.Deref(class.PreemptionPolicy, corev1.PreemptLowerPriority)
 }
 
 // DefaultPriorityClass returns the global default PriorityClass, or nil. If there are several, the lowest value wins and the rest

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
@@ -100,10 +101,7 @@ func (c *Cache) Get(uid types.UID) (podsync.Report, bool) {
 }
 
 func valueOf(r *podsync.Report) podsync.Report {
-	if r == nil {
-		return podsync.Report{}
-	}
-	return *r
+	return ptr.Deref(r, podsync.Report{})
 }
 
 // Has reports whether a pod has a worker.

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
@@ -57,10 +58,7 @@ func (s *samples) gauge(name, help string, labels ...string) series {
 
 // value returns a measurement, and zero for one that is missing.
 func value(v *uint64) float64 {
-	if v == nil {
-		return 0
-	}
-	return float64(*v)
+	return float64(ptr.Deref(v, 0))
 }
 
 func seconds(c *statsapi.CPUStats) float64 {

@@ -16,9 +16,7 @@ const headBytes = 96
 
 // endsLine reports whether a record ends a line of the requested stream. The newest record counts even if it is partial.
 func endsLine(head []byte, stream string, newest bool) bool {
-	if end := bytes.IndexByte(head, '\n'); end >= 0 {
-		head = head[:end]
-	}
+	head, _, _ = bytes.Cut(head, []byte("\n"))
 	l := parse(head)
 	return (newest || !l.partial) && (stream == "" || string(l.stream) == stream)
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -134,8 +135,5 @@ func yesNo(b bool) string {
 }
 
 func orNone(text string) string {
-	if text == "" {
-		return "<none>"
-	}
-	return text
+	return cmp.Or(text, "<none>")
 }
