@@ -32,9 +32,7 @@ func (c *statusCache) get() PodStatus {
 
 func (c *statusCache) invalidateBefore(times ...time.Time) {
 	for _, t := range times {
-		if t.After(c.staleBefore) {
-			c.staleBefore = t
-		}
+		c.staleBefore = pod.Latest(c.staleBefore, t)
 	}
 }
 

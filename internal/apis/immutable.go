@@ -9,7 +9,6 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
-	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -111,8 +110,7 @@ func mountsVolume(spec *corev1.PodSpec, name string) bool {
 // isSingleReplicaClaim reports whether the set has at most one replica and v refers to the claim that a claim template with v's
 // name would generate for it.
 func isSingleReplicaClaim(set *appsv1.StatefulSet, v *corev1.Volume) bool {
-	first := ptr.Deref(set.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start
-	generated := apps.ReplicaClaimName(v.Name, apps.PodName(set.Name, int(first)))
+	generated := apps.ReplicaClaimName(v.Name, apps.PodName(set.Name, apps.FirstOrdinal(set)))
 	return apps.CountOrDefault(set.Spec.Replicas) <= 1 && v.PersistentVolumeClaim.ClaimName == generated
 }
 

@@ -128,10 +128,7 @@ func (c *referenceCollector) deleted(owner apps.Key) bool {
 func (c *referenceCollector) addOrdinalClaims(
 	user objects.Referrer, o *appsv1.StatefulSet, volume string, all []corev1.Volume,
 ) []corev1.Volume {
-	first := 0
-	if o.Spec.Ordinals != nil {
-		first = int(o.Spec.Ordinals.Start)
-	}
+	first := apps.FirstOrdinal(o)
 	for i := range apps.CountOrDefault(o.Spec.Replicas) {
 		c.addObject(user, objects.Claim, o.Namespace, apps.ReplicaClaimName(volume, apps.PodName(o.Name, first+i)))
 	}

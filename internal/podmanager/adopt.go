@@ -208,9 +208,7 @@ func sandboxTimes(o pod.Observation) (oldest, newest time.Time) {
 		if oldest.IsZero() || s.CreatedAt.Before(oldest) {
 			oldest = s.CreatedAt
 		}
-		if s.CreatedAt.After(newest) {
-			newest = s.CreatedAt
-		}
+		newest = pod.Latest(newest, s.CreatedAt)
 	}
 	return oldest, newest
 }

@@ -134,9 +134,7 @@ func (t *Table) releaseName(instance *Instance) bool {
 // remove drops an instance and returns its entry.
 func (t *Table) remove(instance *Instance) *Entry {
 	delete(t.Instances, instance.Pod.UID)
-	if at := instance.Report.Observed.TakenAt; at.After(t.lastRemoval) {
-		t.lastRemoval = at
-	}
+	t.lastRemoval = pod.Latest(t.lastRemoval, instance.Report.Observed.TakenAt)
 	if !t.RuntimeListed {
 		t.removedBeforeListing.Insert(instance.Pod.UID)
 	}

@@ -114,13 +114,15 @@ func CountOrDefault(n *int32) int {
 	return int(ptr.Deref(n, 1))
 }
 
+// FirstOrdinal returns the number of a StatefulSet's first replica.
+func FirstOrdinal(o *appsv1.StatefulSet) int {
+	return int(ptr.Deref(o.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start)
+}
+
 // Claims expands the volumeClaimTemplates of a StatefulSet for each ordinal. The claims outlive the pods.
 func Claims(o *appsv1.StatefulSet) []*corev1.PersistentVolumeClaim {
 	var out []*corev1.PersistentVolumeClaim
-	first := 0
-	if o.Spec.Ordinals != nil {
-		first = int(o.Spec.Ordinals.Start)
-	}
+	first := FirstOrdinal(o)
 	for number := first; number < first+CountOrDefault(o.Spec.Replicas); number++ {
 		for i := range o.Spec.VolumeClaimTemplates {
 			c := o.Spec.VolumeClaimTemplates[i].DeepCopy()

@@ -282,10 +282,7 @@ func (s *State) activeRuns() []string {
 // window, because the interval may contain very many times.
 func mostRecentTime(schedule cron.Schedule, after, until time.Time) time.Time {
 	for window := time.Minute; ; window *= 2 {
-		from := until.Add(-window)
-		if from.Before(after) {
-			from = after
-		}
+		from := pod.Latest(after, until.Add(-window))
 		var found time.Time
 		for t := schedule.Next(from); !t.IsZero() && !t.After(until); t = schedule.Next(t) {
 			found = t

@@ -83,9 +83,7 @@ func statefulSetStrategy(statefulSet *appsv1.StatefulSet) strategy {
 	s := defaultStrategy(&spec.Template, apps.CountOrDefault(spec.Replicas), spec.MinReadySeconds)
 	s.onDelete = spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType
 	s.ordered = spec.PodManagementPolicy != appsv1.ParallelPodManagement
-	if spec.Ordinals != nil {
-		s.firstOrdinal = int(spec.Ordinals.Start)
-	}
+	s.firstOrdinal = apps.FirstOrdinal(statefulSet)
 	if rolling := spec.UpdateStrategy.RollingUpdate; rolling != nil {
 		if rolling.Partition != nil {
 			s.partition = int(*rolling.Partition)

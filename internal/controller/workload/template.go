@@ -30,8 +30,8 @@ func (in *Input) template(owner apps.Object, spec *corev1.PodTemplateSpec) templ
 
 // DeclaredPod returns the pod that the manifest of a workload declares for a replica, counted from 0.
 func DeclaredPod(o apps.Object, replica int) *corev1.Pod {
-	if set, is := o.(*appsv1.StatefulSet); is && set.Spec.Ordinals != nil {
-		replica += int(set.Spec.Ordinals.Start)
+	if set, is := o.(*appsv1.StatefulSet); is {
+		replica += apps.FirstOrdinal(set)
 	}
 	return new(Input).template(o, apis.TemplateOf(o)).pod(replica)
 }

@@ -63,6 +63,14 @@ func DescribeType(mode fs.FileMode) string {
 	return "something else"
 }
 
+// IgnoreMissing returns nil for an error which says that a file does not exist, and any other error unchanged.
+func IgnoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 // WithoutPath strips the path from a PathError.
 func WithoutPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -182,18 +183,11 @@ func (n NetworkState) remove(f networkFile) (bool, error) {
 		defer unlock()
 		current, ok, err := readNetworkFile(f.path)
 		if err != nil || !ok || !n.isStale(current) {
-			return false, ignoreMissing(err)
+			return false, filetree.IgnoreMissing(err)
 		}
 	}
 	err := os.Remove(f.path)
-	return err == nil, ignoreMissing(err)
-}
-
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	return err == nil, filetree.IgnoreMissing(err)
 }
 
 // lockNetwork takes host-local's allocation lock for a network.

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 )
@@ -153,7 +154,7 @@ func (s Store) List() (logs []Log, err error) {
 		}
 		return err
 	})
-	return logs, ignoreMissing(err)
+	return logs, filetree.IgnoreMissing(err) // the directory is missing until a pod has had a log
 }
 
 func readDescription(root *os.Root, path string) (c Container, err error) {
@@ -178,13 +179,5 @@ func (s Store) Prune(limits Limits, now time.Time) (removed bool, err error) {
 		}
 		return err
 	})
-	return removed, ignoreMissing(err)
-}
-
-// ignoreMissing ignores that no pod has had a log yet.
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	return removed, filetree.IgnoreMissing(err) // the directory is missing until a pod has had a log
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/host/filetree"
 )
 
 // A log collector pod can write to these directories, and the agent runs as root. No symlink below the log root is
@@ -110,11 +112,7 @@ func lstat(path string) (fs.FileInfo, error) {
 
 // remove removes a file, ignoring a missing one.
 func remove(path string) error {
-	err := withParentDir("remove", path, func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) })
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	return filetree.IgnoreMissing(withParentDir("remove", path, func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) }))
 }
 
 // rename gives a file another name in its directory.
