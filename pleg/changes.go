@@ -2,6 +2,7 @@ package pleg
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -44,10 +45,7 @@ func (c *Changes) Wait() <-chan struct{} { return c.wake }
 func (c *Changes) Take() []Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := make([]Change, 0, len(c.set))
-	for _, change := range c.set {
-		out = append(out, change)
-	}
+	out := slices.AppendSeq(make([]Change, 0, len(c.set)), maps.Values(c.set))
 	clear(c.set)
 	slices.SortFunc(out, func(a, b Change) int { return cmp.Compare(a.UID, b.UID) })
 	return out

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -77,12 +78,7 @@ func identityAnnotations(p *corev1.Pod, specHash string) map[string]string {
 
 // sandboxLabels returns the pod's labels, overridden by the identity labels.
 func sandboxLabels(p *corev1.Pod) map[string]string {
-	labels := maps.Clone(p.Labels)
-	if labels == nil {
-		labels = map[string]string{}
-	}
-	maps.Copy(labels, identityLabels(p))
-	return labels
+	return labels.Merge(p.Labels, identityLabels(p))
 }
 
 // sandboxAnnotations returns the pod's annotations plus nodelet's annotations. A pod cannot set a reserved annotation, even

@@ -146,10 +146,8 @@ func validateExpression(path *field.Path, expression, variable string) field.Err
 // names that are not too long.
 func validateHotUpgradeNames(spec *Spec, path *field.Path) field.ErrorList {
 	usedNames := map[string]bool{}
-	for _, list := range [][]Container{spec.Containers, spec.InitContainers} {
-		for i := range list {
-			usedNames[list[i].Name] = true
-		}
+	for _, c := range slices.Concat(spec.Containers, spec.InitContainers) {
+		usedNames[c.Name] = true
 	}
 	all := hotUpgradeNameErrors(spec.Containers, usedNames, path.Child("containers"))
 	return append(all, hotUpgradeNameErrors(spec.InitContainers, usedNames, path.Child("initContainers"))...)

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -220,10 +221,7 @@ func TargetPort(p *corev1.Pod, port *corev1.ServicePort) uint16 {
 }
 
 func protocolOf(p corev1.Protocol) corev1.Protocol {
-	if p == "" {
-		return corev1.ProtocolTCP
-	}
-	return p
+	return cmp.Or(p, corev1.ProtocolTCP)
 }
 
 // localPorts knows which of the host's ports belong to pods and processes.

@@ -2,6 +2,7 @@ package eviction
 
 import (
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	resourcehelper "k8s.io/component-helpers/resource"
@@ -19,12 +20,7 @@ type LimitViolation struct {
 
 // HasStorageLimit reports whether a pod has an emptyDir or ephemeral storage limit.
 func HasStorageLimit(p *corev1.Pod) bool {
-	for i := range p.Spec.Volumes {
-		if hasSizeLimit(&p.Spec.Volumes[i]) {
-			return true
-		}
-	}
-	return HasContainerStorageLimit(p)
+	return slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return hasSizeLimit(&v) }) || HasContainerStorageLimit(p)
 }
 
 // HasContainerStorageLimit reports whether any container has an ephemeral storage limit.

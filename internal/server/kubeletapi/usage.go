@@ -1,6 +1,7 @@
 package kubeletapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -85,9 +86,7 @@ func (u usage) measure(
 	if err != nil {
 		klog.V(2).InfoS("Cannot collect all stats", "err", err)
 	}
-	if used == nil {
-		used = &statsapi.Summary{}
-	}
+	used = cmp.Or(used, &statsapi.Summary{})
 	pods := map[types.UID]*corev1.Pod{}
 	for i := range list {
 		pods[list[i].UID] = &list[i]

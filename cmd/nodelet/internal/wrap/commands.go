@@ -22,12 +22,7 @@ const (
 const shortCodeMax = 40
 
 func isOneOf(word, list string) bool {
-	for item := range strings.SplitSeq(list, " ") {
-		if item == word {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(strings.Split(list, " "), word)
 }
 
 // unbreakable returns how many of the first words stay on one line, at least one. room is the width of an empty line.
