@@ -36,6 +36,12 @@ func (t *task) sameTarget(other *task) bool {
 	return t.Op == other.Op && t.Container == other.Container && (t.Op == plan.OpPullImage || t.ID == other.ID)
 }
 
+// sameWork reports whether a task does the work of an action. An early pull continues when its container's turn has come.
+func (t *task) sameWork(a Action) bool {
+	a.Early = t.Early
+	return t.Action == a
+}
+
 // leavesContainersAlone reports whether a task is a pull or a check of data. Such a task needs no flush, and can be abandoned at any time.
 func (t *task) leavesContainersAlone() bool {
 	return t.Op == plan.OpPullImage || t.Op == plan.OpCheckData
@@ -53,7 +59,7 @@ func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 		switch i := slices.IndexFunc(desired, t.sameTarget); {
 		case slices.ContainsFunc(desired, t.isHookBefore):
 			t.overdue = true // as with the kubelet, the hook continues until its container exits
-		case i < 0, t.leavesContainersAlone() && t.Action != desired[i].Action:
+		case i < 0, t.leavesContainersAlone() && !t.sameWork(desired[i].Action):
 			t.obsolete = true
 			t.cancel()
 		case t.Op == plan.OpStopContainer && t.deadline.Until(w.now) > time.Duration(desired[i].GraceSeconds+1)*time.Second:

@@ -60,6 +60,10 @@ func (s *podSync) killContainers(actions []Action) {
 // pullImage queues a pull in the background.
 func (s *podSync) pullImage(a Action) {
 	container, _ := pod.Find(&s.pod.Spec, a.Container)
+	if a.Early && container.ImagePullPolicy != corev1.PullNever {
+		container = new(*container)
+		container.ImagePullPolicy = corev1.PullIfNotPresent
+	}
 	pull := &task{Action: a}
 	pull.run = func(ctx context.Context) (err error) {
 		pull.image, err = s.config.Runtime.PullImage(ctx, runtime.ImageRequest{Pod: s.pod, Container: container, Pulling: func() {

@@ -86,6 +86,8 @@ func failureEvent(a Action, err error) Event {
 
 func pulledEvent(a Action, image runtime.Image) Event {
 	switch pullErr := image.Instead; {
+	case a.Early && image.Present:
+		return Event{}
 	case pullErr != nil:
 		return warningEvent(a.Container, "PullFallback",
 			fmt.Sprintf("Using the local copy of image %q, which may be outdated: %v", a.Image, pullErr))

@@ -25,7 +25,7 @@ func TestPodLifecycle(t *testing.T) {
 		require.Equal(b, map[string]string{"first": "exited", "main": "running", "side": "running"}, b.states(p.UID))
 		require.ElementsMatch(b, []string{
 			"create-sandbox web", "pull first:1", "create first", "start first", "pull main:1", "pull side:1",
-			"create main", "create side", "start main", "start side",
+			"resolve-image main:1", "resolve-image side:1", "create main", "create side", "start main", "start side",
 		}, b.ops())
 		require.ElementsMatch(b, []string{
 			`Normal Pulling first: Pulling image "first:1"`,
@@ -35,6 +35,8 @@ func TestPodLifecycle(t *testing.T) {
 			`Normal Pulled main: Successfully pulled image "main:1" in 0s (0s including waiting). Image size: 4096 bytes.`,
 			`Normal Pulling side: Pulling image "side:1"`,
 			`Normal Pulled side: Successfully pulled image "side:1" in 0s (0s including waiting). Image size: 4096 bytes.`,
+			`Normal Pulled main: Container image "main:1" already present on machine and can be accessed by the pod`,
+			`Normal Pulled side: Container image "side:1" already present on machine and can be accessed by the pod`,
 			"Normal Created main: Container created", "Normal Created side: Container created",
 			"Normal Started main: Container started", "Normal Started side: Container started",
 		}, b.sink.takeEvents())

@@ -235,6 +235,7 @@ type Pulled struct {
 	PinnedID string // from the container's pin, if any
 	Ref      string // resolved by the runtime
 	Attempt  uint32
+	Early    bool // the tag may still move, so it is resolved again for the start
 }
 
 // Backoff is the CrashLoopBackOff state of a container.

@@ -46,6 +46,13 @@ func RowOf(p *corev1.Pod) Row {
 			r.Why = joinMessages(r.Why, sidecar.Describe(p))
 		}
 	}
+	if i := pendingInit(p); i >= 0 { // a later container has a message only if its image cannot be pulled
+		for _, s := range slices.Concat(p.Status.InitContainerStatuses[i+1:], p.Status.ContainerStatuses) {
+			if w := s.State.Waiting; w != nil && w.Reason == "PodInitializing" && w.Message != "" {
+				r.Why = joinMessages(s.Name+": "+cmp.Or(diagnosesOf(p)[s.Name].Wait.Why(), w.Message), r.Why)
+			}
+		}
+	}
 	if name := diagnosesOf(p)[""].FullVolume; name != "" {
 		r.Why = joinMessages(fmt.Sprintf("the memory emptyDir %q is full or nearly so; a new pod gets an empty one", name), r.Why)
 	}

@@ -262,7 +262,7 @@ func (b *builder) createContainer(c *corev1.Container, message string) {
 func (b *builder) ensureImage(c *corev1.Container) bool {
 	cr := b.rec.Container(c.Name)
 	pinnedID := pod.PinnedImageOf(b.Pod, c).ImageID
-	if p := cr.Pulled; p.Image == c.Image && p.PinnedID == pinnedID && p.Attempt == cr.Next() {
+	if p := cr.Pulled; p.Image == c.Image && p.PinnedID == pinnedID && p.Attempt == cr.Next() && !p.Early {
 		return true
 	}
 	if f := cr.Failure; f != nil && f.Key == pullKey(c.Image) && b.inBackoff(f) {

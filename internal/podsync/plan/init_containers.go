@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -29,12 +30,14 @@ func (b *builder) syncInitContainers() bool {
 				if i < progress {
 					continue // later init containers have started and do not wait for its restart
 				}
+				b.pullLaterImages(i)
 				b.setWaiting("", "PodInitializing", fmt.Sprintf("sidecar %s has not started yet", c.Name))
 				return false
 			}
 		case i < progress:
 			// A later init container has started, so this one completed even if its exit was not observed.
 		case !b.syncInitContainer(c):
+			b.pullLaterImages(i)
 			b.setWaiting("", "PodInitializing", fmt.Sprintf("init container %s has not finished yet", c.Name))
 			return false
 		}
@@ -44,6 +47,25 @@ func (b *builder) syncInitContainers() bool {
 	}
 	b.rec.Initialized = pod.Initialization{SandboxID: b.sandbox.ID, BootID: b.Now.BootID}
 	return true
+}
+
+// pullLaterImages downloads the images of the new containers that wait for an init container. The first init container's own image
+// comes first, so that it need not share a slow link. A pod of a cluster keeps the kubelet's order.
+func (b *builder) pullLaterImages(current int) {
+	spec := &b.Pod.Spec
+	_, exists := b.Observed.Latest(spec.InitContainers[current].Name)
+	if current == 0 && !exists || pod.FromCluster(b.Pod) || b.rec.Phase != pod.PhaseSyncing {
+		return
+	}
+	for _, c := range slices.Concat(spec.InitContainers[current+1:], spec.Containers) {
+		switch cr := b.rec.Container(c.Name); {
+		case cr.Attempts > 0, cr.Pulled.Image == c.Image:
+		case cr.Failure != nil && cr.Failure.Key == earlyPullKey(c.Image) && b.inBackoff(cr.Failure):
+			b.setFailed(c.Name, &pod.Failure{Reason: "ContainerCreating", Message: cr.Failure.Message, Cause: cr.Failure.Cause})
+		default:
+			b.addBackground(Action{Op: OpPullImage, Container: c.Name, Image: c.Image, PinnedID: pod.PinnedImageOf(b.Pod, &c).ImageID, Early: true})
+		}
+	}
 }
 
 func (b *builder) initialized() bool {

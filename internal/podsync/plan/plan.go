@@ -110,6 +110,8 @@ type Action struct {
 	Image string
 	// PinnedID is the image that a pull must resolve to, if the container is pinned.
 	PinnedID string
+	// Early marks a pull that only downloads a missing image, while an earlier init container runs.
+	Early bool
 	// PreviousImage is set if the container is recreated with its previous image because the desired one cannot be
 	// pulled. See [Action.PodFor].
 	PreviousImage string
@@ -177,6 +179,9 @@ func (a Action) String() string {
 	}
 	if a.ResetEmptyDirs {
 		b.WriteString(" with empty volumes")
+	}
+	if a.Early {
+		b.WriteString(" early")
 	}
 	if a.Final {
 		b.WriteString(" after its stop")

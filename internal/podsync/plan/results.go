@@ -182,8 +182,11 @@ func startRefused(err error) bool {
 
 func applyPull(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestamp) pod.ContainerRecord {
 	key := pullKey(r.Action.Image)
+	if r.Action.Early {
+		key = earlyPullKey(r.Action.Image)
+	}
 	if r.Err == nil {
-		cr.Pulled = pod.Pulled{Image: r.Action.Image, PinnedID: r.Action.PinnedID, Ref: r.Image, Attempt: r.Action.Attempt}
+		cr.Pulled = pod.Pulled{Image: r.Action.Image, PinnedID: r.Action.PinnedID, Ref: r.Image, Attempt: r.Action.Attempt, Early: r.Action.Early}
 		if IsPullFailure(cr.Failure) {
 			cr.Failure = nil
 		}
@@ -253,6 +256,9 @@ const (
 )
 
 func pullKey(image string) string { return pullPrefix + image }
+
+// earlyPullKey differs from pullKey, so that an early failure neither delays the pull for the start, nor counts against the release.
+func earlyPullKey(image string) string { return pullKey(image) + " early" }
 
 // IsPullFailure reports whether f is an image pull failure. f may be nil.
 func IsPullFailure(f *pod.Failure) bool { return f != nil && isPullKey(f.Key) }
