@@ -220,6 +220,9 @@ func (pl *planner) decide(p *workloadPlan, in workload.Input) (out []podmanager.
 		}
 	}
 
+	if in.Hooks.IsHook {
+		pl.changes.schedule(stepRollOut) // for imagesAfterHooks
+	}
 	if decision.ClaimTask != p.ClaimTask {
 		pl.manager.RequestAdmission()
 	}

@@ -41,7 +41,7 @@ func (m *Manager) rollOut(diskErr error) {
 		m.pods.Emit(m.sidecars.recordCompletion(name, decision.Progress)...)
 		m.pods.Emit(m.pods.Pods.RequestInspections(decision.PodsToRefresh, m.now)...)
 	}
-	m.pods.Emit(podmanager.PullImages{Images: images})
+	m.pods.Emit(podmanager.PullImages{Images: images, Early: m.imagesAfterHooks()})
 }
 
 // applySidecarUpdate applies one step of a SidecarSet's rollout to one pod. requeue means that the rollout must be

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/tags"
 	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/pod/prereq"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -314,6 +315,26 @@ func (w *workloads) hooksLast(a, b apps.Key) int {
 		return 2
 	}
 	return cmp.Compare(rank(a), rank(b))
+}
+
+// imagesAfterHooks returns the images of the workloads that wait for a hook whose pod has its own image. The events go to that pod.
+func (m *Manager) imagesAfterHooks() map[string]prereq.PrePullOptions {
+	w, images := m.workloads, map[string]prereq.PrePullOptions{}
+	for _, p := range w.order {
+		if p.WaitingVersion == "" {
+			continue
+		}
+		for _, hook := range w.ownedPods[p.hooks.Pending] {
+			if hook.HasBegun && hook.FinishedAt.IsZero() {
+				for image, need := range prereq.NeededImages(p.templatePod()) {
+					need = m.pods.Node.WithAccountSecrets(need, need.Pod)
+					need.Pod = hook.Pod
+					podmanager.AddPrePull(images, image, need)
+				}
+			}
+		}
+	}
+	return images
 }
 
 // AwaitsHook reports whether a workload of a manifest waits for one of that manifest's hooks. It implements [release.Workloads].

@@ -65,9 +65,9 @@ type (
 		Key    types.NamespacedName
 		Reason string
 	}
-	// PullImages lists the images to pull before pods are updated.
+	// PullImages lists the images to pull before pods are updated. Early has those of the workloads that still wait for a hook.
 	PullImages struct {
-		Images map[string]prereq.PrePullOptions
+		Images, Early map[string]prereq.PrePullOptions
 	}
 	// RecordEvent records an event of a pod or of a SidecarSet.
 	RecordEvent struct {

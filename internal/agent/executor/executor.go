@@ -103,7 +103,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 	case podmanager.ClaimPorts:
 		x.Node.ClaimPorts(e.Pod)
 	case podmanager.PullImages:
-		x.Node.PullImages(e.Images)
+		x.Node.PullImages(e.Images, e.Early)
 	case podmanager.CheckPaths:
 		x.Node.CheckPaths(e.Paths)
 	case controller.RunClaimTasks:

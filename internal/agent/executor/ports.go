@@ -50,7 +50,7 @@ type Node interface {
 	// AddPod adopts a pod's existing cgroup, host ports and logs, and returns its worker's initial state.
 	AddPod(p *corev1.Pod, workerState pod.Record) pod.Record
 	ClaimPorts(p *corev1.Pod)
-	PullImages(images map[string]prereq.PrePullOptions)
+	PullImages(images, early map[string]prereq.PrePullOptions)
 	CheckPaths(paths []prereq.RequiredPath)
 	RunClaimTasks(tasks []claims.Task)
 	WatchListeners(checks map[apps.Key]apps.ListenerCheck)

@@ -87,7 +87,7 @@ func (s podStore) Delete(uid types.UID) error {
 	return nil
 }
 
-func (p executorDeps) PullImages(needed map[string]prereq.PrePullOptions) { p.a.prepull(needed) }
+func (p executorDeps) PullImages(needed, _ map[string]prereq.PrePullOptions) { p.a.prepull(needed) }
 
 func (p executorDeps) WatchListeners(checks map[apps.Key]apps.ListenerCheck) {
 	p.a.sockets.watch(checks)
