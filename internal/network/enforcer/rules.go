@@ -1,8 +1,10 @@
 package enforcer
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +26,15 @@ type ruleset struct {
 	dns netip.Addr
 	// bridges are the names of the pods' bridges.
 	bridges []string
+	// families are the IP versions that pods have.
+	families []family
+	// sets has the sets that the rules have named so far, by name. The addresses of pods are in sets, so that they change no rule.
+	sets map[string]addressSet
+}
+
+type addressSet struct {
+	kind     string
+	elements []string
 }
 
 // family is the name of an IP version in rules.
@@ -36,9 +47,17 @@ const (
 
 func (f family) has(address netip.Addr) bool { return address.Is4() == (f == ipv4) }
 
-// write adds the steps that replace all rules. The chains stay, because a packet can miss both the old and the new version of a base
-// chain that is created again.
-func (r *ruleset) write(tx *knftables.Transaction) {
+// chains returns the rules of each chain, and fills sets.
+func (r *ruleset) chains() map[string][]string {
+	r.sets = map[string]addressSet{}
+	return map[string][]string{
+		chainForward: r.forwardRules(), chainEgress: r.directionRules(r.Egress), chainIngress: r.directionRules(r.Ingress),
+	}
+}
+
+// writeRules adds the steps that replace all rules, and the sets that the table has. The chains stay, because a packet can miss both the
+// old and the new version of a base chain that is created again.
+func writeRules(tx *knftables.Transaction, chains map[string][]string, sets map[string]addressSet, oldSets []string) {
 	tx.Add(&knftables.Table{Comment: new("NetworkPolicies of pods, written by nodelet")})
 	tx.Add(&knftables.Chain{
 		Name: chainForward, Type: new(knftables.FilterType), Hook: new(knftables.ForwardHook), Priority: new(knftables.FilterPriority),
@@ -46,14 +65,36 @@ func (r *ruleset) write(tx *knftables.Transaction) {
 	tx.Add(&knftables.Chain{Name: chainEgress})
 	tx.Add(&knftables.Chain{Name: chainIngress})
 	tx.Flush(&knftables.Table{})
-	add := func(chain string, rules []string) {
+	for _, name := range oldSets {
+		tx.Delete(&knftables.Set{Name: name})
+	}
+	for name, set := range sets {
+		tx.Add(&knftables.Set{Name: name, Type: set.kind})
+	}
+	for chain, rules := range chains {
 		for _, rule := range rules {
 			tx.Add(&knftables.Rule{Chain: chain, Rule: rule})
 		}
 	}
-	add(chainForward, r.forwardRules())
-	add(chainEgress, r.directionRules(r.Egress))
-	add(chainIngress, r.directionRules(r.Ingress))
+}
+
+// writeElements adds the steps that fill the sets that differ from their old versions.
+func writeElements(tx *knftables.Transaction, sets, old map[string]addressSet) {
+	for name, set := range sets {
+		if !slices.Equal(set.elements, old[name].elements) {
+			tx.Flush(&knftables.Set{Name: name})
+			for _, element := range set.elements {
+				tx.Add(&knftables.Element{Set: name, Key: []string{element}})
+			}
+		}
+	}
+}
+
+// nameSet returns the reference to a set with elements of some fields.
+func (r *ruleset) nameSet(f family, name string, fields int, elements []string) string {
+	name, kind := string(f)+"-"+name, map[family]string{ipv4: "ipv4_addr", ipv6: "ipv6_addr"}[f]
+	r.sets[name] = addressSet{strings.Join(slices.Repeat([]string{kind}, fields), " . "), elements}
+	return "@" + name
 }
 
 // forwardRules send the new connections of isolated pods to the chain of each direction.
@@ -73,27 +114,24 @@ func (r *ruleset) forwardRules() []string {
 		rules = append(rules,
 			fmt.Sprintf("iifname %q ip6 saddr fe80::/10 drop", bridge), fmt.Sprintf("iifname %q ip6 daddr fe80::/10 drop", bridge))
 	}
-	for _, f := range []family{ipv4, ipv6} {
-		rules = append(rules, f.dispatch(r.Egress.Isolated, "saddr", chainEgress)...)
-		rules = append(rules, f.dispatch(r.Ingress.Isolated, "daddr", chainIngress)...)
+	for _, f := range r.families {
+		rules = append(rules, r.dispatch(f, r.Egress.Isolated, "saddr", chainEgress)...)
+		rules = append(rules, r.dispatch(f, r.Ingress.Isolated, "daddr", chainIngress)...)
 	}
 	return rules
 }
 
 // dispatch returns the rules that jump to a chain if a field has an isolated address. A pod still reaches itself through a Service.
-func (f family) dispatch(isolated []netip.Addr, field, chain string) []string {
+func (r *ruleset) dispatch(f family, isolated []netip.Addr, field, chain string) []string {
 	var addresses, loops []string
 	for _, a := range isolated {
 		if f.has(a) {
 			addresses, loops = append(addresses, a.String()), append(loops, a.String()+" . "+a.String())
 		}
 	}
-	if len(addresses) == 0 {
-		return nil
-	}
 	return []string{
-		fmt.Sprintf("%s saddr . %[1]s daddr %s accept", f, setOf(loops)),
-		fmt.Sprintf("%s %s %s jump %s", f, field, setOf(addresses), chain),
+		fmt.Sprintf("%s saddr . %[1]s daddr %s accept", f, r.nameSet(f, chain+"-loops", 2, loops)),
+		fmt.Sprintf("%s %s %s jump %s", f, field, r.nameSet(f, chain, 1, addresses), chain),
 	}
 }
 
@@ -101,8 +139,8 @@ func (f family) dispatch(isolated []netip.Addr, field, chain string) []string {
 // rejecting them, so that a client which starts a moment before its policy arrives succeeds with its next packet.
 func (r *ruleset) directionRules(d policies.Direction) (rules []string) {
 	for _, a := range d.Allowed {
-		for _, f := range []family{ipv4, ipv6} {
-			from, to := f.match("saddr", a.From), f.match("daddr", a.To)
+		for _, f := range r.families {
+			from, to := r.match(f, "saddr", a.From), r.match(f, "daddr", a.To)
 			if from == "" || to == "" {
 				continue
 			}
@@ -115,10 +153,12 @@ func (r *ruleset) directionRules(d policies.Direction) (rules []string) {
 	return append(rules, "drop")
 }
 
-// match returns the condition that a field has an address of the group, or "" if the group has none in this family.
-func (f family) match(field string, g policies.Group) string {
+// match returns the condition that a field has an address of the group, or "" if it has only ipBlocks of the other family.
+func (r *ruleset) match(f family, field string, g policies.Group) string {
 	networks, except := f.texts(g.Networks), f.texts(g.Except)
 	switch {
+	case g.Selector != "":
+		return fmt.Sprintf("%s %s %s", f, field, r.nameSet(f, fmt.Sprintf("pods-%.12x", sha256.Sum256([]byte(g.Selector))), 1, networks))
 	case len(networks) == 0:
 		return ""
 	case len(except) == 0:

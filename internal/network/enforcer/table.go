@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os/exec"
 	"slices"
@@ -38,8 +39,9 @@ type Table struct {
 	name    string
 	nft     knftables.Interface // nil until nftables has been opened
 	tracker network.TableTracker
-	// applied is the text of the last transaction, or "" if the table's state is unknown.
-	applied string
+	// chains and sets are the table's contents, or nil if those are unknown.
+	chains map[string][]string
+	sets   map[string]addressSet
 	// bridges were found by the last Apply that found any.
 	bridges []string
 }
@@ -56,7 +58,11 @@ func (t *Table) Exists() bool {
 // Apply implements Filter. It writes the rules even if some packets bypass them.
 func (t *Table) Apply(ctx context.Context, rules policies.Rules, endpoints []policies.Endpoint, dns netip.Addr) error {
 	bridges, bypass := findBridges(endpoints)
-	if err := t.run(ctx, (&ruleset{Rules: rules, dns: dns, bridges: bridges}).write); err != nil || len(bridges) == 0 {
+	r := &ruleset{Rules: rules, dns: dns, bridges: bridges, families: []family{ipv4}}
+	if slices.ContainsFunc(endpoints, func(e policies.Endpoint) bool { return ipv6.has(e.Address) }) {
+		r.families = append(r.families, ipv6)
+	}
+	if err := t.write(ctx, r); err != nil || len(bridges) == 0 {
 		return cmp.Or(err, bypass)
 	}
 	t.bridges = bridges
@@ -74,28 +80,44 @@ func (t *Table) Remove(ctx context.Context, endpoints []policies.Endpoint) error
 	}
 	bridges, _ := findBridges(endpoints) // those that an earlier agent has switched on
 	stopFiltering(slices.Concat(bridges, t.bridges))
-	t.bridges, t.applied = nil, ""
+	t.bridges, t.chains = nil, nil
 	return t.run(ctx, func(tx *knftables.Transaction) { tx.Delete(&knftables.Table{}) })
 }
 
-// run commits a transaction, unless the table already is its result.
+// write changes only the elements of sets if the rules are the same. If that fails, it replaces everything.
+func (t *Table) write(ctx context.Context, r *ruleset) error {
+	chains := r.chains()
+	if maps.EqualFunc(chains, t.chains, slices.Equal) && !t.tracker.NeedsRepair() &&
+		t.run(ctx, func(tx *knftables.Transaction) { writeElements(tx, r.sets, t.sets) }) == nil {
+		t.sets = r.sets
+		return nil
+	}
+	t.chains = nil
+	err := t.run(ctx, func(tx *knftables.Transaction) {
+		oldSets, _ := t.nft.List(ctx, "sets") // there may be no table yet
+		writeRules(tx, chains, r.sets, oldSets)
+		writeElements(tx, r.sets, nil)
+	})
+	if err == nil {
+		t.chains, t.sets = chains, r.sets
+	}
+	return err
+}
+
+// run commits a transaction, unless it is empty.
 func (t *Table) run(ctx context.Context, write func(*knftables.Transaction)) (err error) {
 	if t.nft == nil {
 		if t.nft, err = t.open(); err != nil {
 			return err
 		}
 	}
-	tx := t.nft.NewTransaction()
-	write(tx)
-	text, began := tx.String(), time.Now()
-	if text == t.applied && !t.tracker.NeedsRepair() {
+	tx, began := t.nft.NewTransaction(), time.Now()
+	if write(tx); tx.NumOperations() == 0 {
 		return nil
 	}
-	t.applied = ""
 	if err := t.tracker.Run(ctx, t.nft, tx); err != nil {
 		return fmt.Errorf("nft has not applied the rules: %w", cmp.Or(ctx.Err(), err))
 	}
-	t.applied = text
 	klog.V(2).InfoS("Applied the rules of NetworkPolicies", "took", time.Since(began))
 	return nil
 }

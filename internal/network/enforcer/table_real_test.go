@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -146,6 +147,40 @@ func TestRealOnlyThePodsBridgeIsFiltered(t *testing.T) {
 	m.expect(forbidden, "")
 	require.False(t, m.table.Exists())
 	require.Contains(t, m.shell("ip -details link show pods"), "nf_call_iptables 0 nf_call_ip6tables 0")
+}
+
+func TestRealNewPodChangesOnlyElements(t *testing.T) {
+	needs.Isolation(t)
+	m := newMachine(t)
+	const (
+		rules  = "nft --handle list table inet test-policies | grep -E 'return|jump'"
+		policy = "podSelector: {matchLabels: {app: db}}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}, " +
+			"{ipBlock: {cidr: 10.8.0.2/32}}, {ipBlock: {cidr: 10.7.0.0/16}}, {ipBlock: {cidr: 10.7.1.0/24}}]}]"
+	)
+	db, web, guest := m.endpoints[:2], m.endpoints[2:4], m.endpoints[4:]
+	m.endpoints = slices.Concat(db, guest)
+	require.NoError(t, m.apply(policy))
+	m.expect("vm1>10.9.0.2:80", "web>10.9.0.2:80 vm2>10.9.0.2:80")
+	before := m.shell(rules)
+	require.Equal(t, 3, strings.Count(before, "return"), "one rule for the blocks, and one for the pods of each family")
+
+	m.endpoints = slices.Concat(db, web, guest)
+	require.NoError(t, m.apply(policy))
+	m.expect("web>10.9.0.2:80 web>[fd00::2]:80", "guest>10.9.0.2:80")
+	require.Equal(t, before, m.shell(rules), "a replaced rule would have a new handle")
+
+	m.endpoints = slices.Concat(db, guest)
+	require.NoError(t, m.apply(policy))
+	m.expect("", "web>10.9.0.2:81 web>[fd00::2]:81")
+
+	m.shell("nft flush ruleset") // nothing watches, so only the failure of the update reveals it
+	m.endpoints = slices.Concat(db, web, guest)
+	require.NoError(t, m.apply(policy))
+	m.expect("web>10.9.0.2:80", "guest>10.9.0.2:80")
+
+	m.table = NewTable("test")
+	require.NoError(t, m.apply("podSelector: {matchLabels: {app: db}}"))
+	require.NotContains(t, m.shell("nft list table inet test-policies"), "set ip-pods-", "an earlier agent's sets are deleted")
 }
 
 func TestRealOpenConnectionSurvivesAChange(t *testing.T) {

@@ -2,6 +2,7 @@ package policies
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"net/netip"
@@ -46,7 +47,11 @@ type Allowance struct {
 type PortRange struct{ First, Last int32 }
 
 // Group is the addresses that are in one of the Networks, and in none of Except.
-type Group struct{ Networks, Except []netip.Prefix }
+type Group struct {
+	Networks, Except []netip.Prefix
+	// Selector identifies a group of pods, whichever pods it has. It is empty for a group of ipBlocks.
+	Selector string
+}
 
 // Contains reports whether an address is in the group.
 func (g Group) Contains(address netip.Addr) bool {
@@ -74,15 +79,13 @@ func (s *Set) Rules(endpoints []Endpoint, dns netip.Addr) (out Rules) {
 func (r resolver) addPolicies(out *Rules, list []Policy, endpoints []Endpoint) {
 	for i := range list {
 		p := &list[i]
-		var selected Group
+		selected := Group{Selector: p.Key.Namespace + " " + p.Spec.PodSelector.String()}
 		for _, e := range endpoints {
 			if p.Selects(e.Pod) {
 				selected.add(e.Address)
 			}
 		}
-		if len(selected.Networks) > 0 {
-			r.addPolicy(out, p, selected)
-		}
+		r.addPolicy(out, p, selected)
 	}
 }
 
@@ -110,7 +113,7 @@ type resolver struct {
 	peers []Endpoint
 }
 
-// addPolicy adds the rules of a policy that selects some pods.
+// addPolicy adds the rules of a policy, even for groups without pods, so that a new pod changes only the members of groups.
 func (r resolver) addPolicy(out *Rules, p *Policy, selected Group) {
 	if p.isolates(networkingv1.PolicyTypeEgress) {
 		out.Egress.isolate(selected)
@@ -130,17 +133,21 @@ func (r resolver) addPolicy(out *Rules, p *Policy, selected Group) {
 	}
 }
 
-// groups returns the peers of a rule: one group for each ipBlock, and one for all selected pods.
+// groups returns the peers of a rule: one group for each ipBlock with exceptions, one for the other blocks, and one for all selected pods.
 func (r resolver) groups(namespace string, peers []networkingv1.NetworkPolicyPeer) (out []Group) {
 	if len(peers) == 0 {
 		return []Group{{Networks: prefixes("0.0.0.0/0", "::/0")}}
 	}
-	var pods Group
+	var blocks, pods Group
 	for _, peer := range peers {
-		if peer.IPBlock != nil {
+		if peer.IPBlock != nil && len(peer.IPBlock.Except) == 0 {
+			blocks.Networks = append(blocks.Networks, prefixes(peer.IPBlock.CIDR)...)
+			continue
+		} else if peer.IPBlock != nil {
 			out = append(out, Group{Networks: prefixes(peer.IPBlock.CIDR), Except: prefixes(peer.IPBlock.Except...)})
 			continue
 		}
+		pods.Selector += namespace + " " + peer.String()
 		matches := r.matcherOf(namespace, peer)
 		for _, e := range r.peers {
 			if matches(e.Pod) {
@@ -148,11 +155,9 @@ func (r resolver) groups(namespace string, peers []networkingv1.NetworkPolicyPee
 			}
 		}
 	}
-	if len(pods.Networks) > 0 {
-		slices.SortFunc(pods.Networks, netip.Prefix.Compare)
-		out = append(out, Group{Networks: slices.Compact(pods.Networks)})
-	}
-	return out
+	slices.SortFunc(pods.Networks, netip.Prefix.Compare)
+	pods.Networks = slices.Compact(pods.Networks)
+	return slices.DeleteFunc(append(out, blocks, pods), func(g Group) bool { return len(g.Networks) == 0 && g.Selector == "" })
 }
 
 // prefixes parses valid CIDRs as the API server does.
@@ -201,10 +206,12 @@ func rangeOf(port networkingv1.NetworkPolicyPort) PortRange {
 // serversByNumber returns the pods of a group that have a named port, by the number that they give it.
 func (r resolver) serversByNumber(among Group, port networkingv1.NetworkPolicyPort) map[int32]Group {
 	out := map[int32]Group{}
+	selector := cmp.Or(among.Selector, fmt.Sprint(among.Networks, among.Except)) + port.String()
 	for _, e := range r.peers {
 		for _, declared := range portsOf(e.Pod) {
 			if covers(port, declared) && among.Contains(e.Address) {
 				servers := out[declared.ContainerPort]
+				servers.Selector = fmt.Sprint(selector, declared.ContainerPort)
 				servers.add(e.Address)
 				out[declared.ContainerPort] = servers
 			}
