@@ -73,6 +73,8 @@ type edit struct {
 	removesValues bool
 	// changesSidecars means that the edit may change the pods of an owner that it leaves as it is.
 	changesSidecars bool
+	// changedPods has the pods of changedOwners before the edit.
+	changedPods, oldPods, newPods func() podIndex
 }
 
 func newEdit(before, after []objects.Object) edit {
@@ -90,6 +92,8 @@ func newEdit(before, after []objects.Object) edit {
 	if !e.changesSidecars {
 		e.changedOwners = slices.DeleteFunc(slices.Clone(e.before.owners), func(ref objects.Ref) bool { return !e.changes(ref) })
 	}
+	e.changedPods = indexLazily(e.changedOwners, e.podsBefore)
+	e.oldPods, e.newPods = indexLazily(e.before.owners, e.podsBefore), indexLazily(e.after.owners, e.podsAfter)
 	return e
 }
 

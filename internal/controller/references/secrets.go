@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod/values"
@@ -17,13 +18,17 @@ func (e edit) checkSecret(ref objects.Ref) (broken []objects.BrokenReference) {
 	}
 	old, _ := e.before.byRef[ref].(*corev1.Secret)
 	next, _ := e.after.byRef[ref].(*corev1.Secret)
+	lost := keysOf(old).Difference(keysOf(next))
+	if len(lost) == 0 {
+		return nil
+	}
 	for _, owner := range e.before.owners {
 		if owner.Namespace != ref.Namespace || !e.needsReferences(owner) {
 			continue
 		}
 		required := requiredKeys(e.podsBefore(owner)[0], ref.Name)
 		for _, key := range requiredKeys(e.podsAfter(owner)[0], ref.Name) {
-			if slices.Contains(required, key) && hasKey(old, key) && !hasKey(next, key) {
+			if slices.Contains(required, key) && lost.Has(key) {
 				broken = append(broken, objects.BrokenReference{
 					From: owner, To: ref, Message: fmt.Sprintf("%s would lose the key %q, which %s requires", ref, key, owner),
 				})
@@ -53,10 +58,8 @@ func (e edit) checkRemovedValues(owner objects.Ref) (warnings []objects.BrokenRe
 	return warnings
 }
 
-func hasKey(s *corev1.Secret, key string) bool {
-	_, encoded := s.Data[key]
-	_, plain := s.StringData[key]
-	return encoded || plain
+func keysOf(s *corev1.Secret) sets.Set[string] {
+	return sets.KeySet(s.Data).Union(sets.KeySet(s.StringData))
 }
 
 // requiredKeys returns the sorted keys of a Secret without which a pod cannot start.

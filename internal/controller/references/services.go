@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -32,16 +33,16 @@ func (e edit) checkService(ref objects.Ref) []objects.BrokenReference {
 	if !hasSelector(old) || !hasSelector(next) {
 		return nil
 	}
-	isAffected := e.changes(ref) || len(selected(old, e.changedOwners, e.podsBefore)) > 0
+	isAffected := e.changes(ref) || len(e.changedPods().selected(old)) > 0
 	if !isAffected {
 		return nil
 	}
-	was := slices.DeleteFunc(selected(old, e.before.owners, e.podsBefore), func(p endpoint) bool {
+	was := slices.DeleteFunc(e.oldPods().selected(old), func(p endpoint) bool {
 		return apps.RunsToCompletion(p.owner.Kind) || !e.needsReferences(p.owner)
 	})
 	// A chart's Jobs often have the same labels as its server. If their pods counted as endpoints, the check would not notice that
 	// the Service no longer selects the server.
-	now := slices.DeleteFunc(selected(next, e.after.owners, e.podsAfter), func(p endpoint) bool {
+	now := slices.DeleteFunc(e.newPods().selected(next), func(p endpoint) bool {
 		isHook := apis.IsHook(e.after.byRef[p.owner].GetAnnotations())
 		return p.owner.Kind == "Job" && (isHook || e.mayHaveFinished(p.owner))
 	})
@@ -91,19 +92,36 @@ func hasSelector(s *corev1.Service) bool {
 	return len(s.Spec.Selector) > 0 && s.Spec.Type != corev1.ServiceTypeExternalName
 }
 
-func selected(s *corev1.Service, owners []objects.Ref, podsOf func(objects.Ref) []*corev1.Pod) (out []endpoint) {
-	selector := labels.SelectorFromValidatedSet(s.Spec.Selector)
-	for _, owner := range owners {
-		if owner.Namespace != s.Namespace {
-			continue
-		}
-		for _, p := range podsOf(owner) {
-			if selector.Matches(labels.Set(p.Labels)) {
-				out = append(out, endpoint{owner, p})
+// podIndex has the pods of some owners by each of their labels, in the order of the owners.
+type podIndex map[podLabel][]endpoint
+
+type podLabel struct{ namespace, key, value string }
+
+// indexLazily returns a function that builds the index at its first call, because most edits concern no Service.
+func indexLazily(owners []objects.Ref, podsOf func(objects.Ref) []*corev1.Pod) func() podIndex {
+	return sync.OnceValue(func() podIndex {
+		index := podIndex{}
+		for _, owner := range owners {
+			for _, p := range podsOf(owner) {
+				for key, value := range p.Labels {
+					label := podLabel{owner.Namespace, key, value}
+					index[label] = append(index[label], endpoint{owner, p})
+				}
 			}
 		}
+		return index
+	})
+}
+
+// selected returns the pods of a Service that has a selector. It tests only those with the selector's rarest label.
+func (index podIndex) selected(s *corev1.Service) []endpoint {
+	var lists [][]endpoint
+	for key, value := range s.Spec.Selector {
+		lists = append(lists, index[podLabel{s.Namespace, key, value}])
 	}
-	return out
+	shortest := slices.MinFunc(lists, func(a, b []endpoint) int { return len(a) - len(b) })
+	selector := labels.SelectorFromValidatedSet(s.Spec.Selector)
+	return slices.DeleteFunc(slices.Clone(shortest), func(p endpoint) bool { return !selector.Matches(labels.Set(p.pod.Labels)) })
 }
 
 // earlierPort returns the port of the old Service with the same number or name.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -25,6 +26,9 @@ type Manifest struct {
 	documentsErr error // why documents is incomplete
 	refs         []Ref // all objects, in order
 	byRef        map[Ref]*apis.RawDocument
+	secrets      map[Ref][]apis.RawDocument // also those that share a name
+	markedKeys   func() []source.SecretKey
+	withClaims   func() []objects.Object // the claims, and the objects that mount one
 	// reconciled are the objects that the agent acts on. An invalid one is nil: its last good version may be running.
 	// Namespaces are left out, because several files may have the same one.
 	reconciled map[Ref]objects.Object
@@ -35,8 +39,17 @@ func parse(name string, data []byte) *Manifest { return newManifest(name, source
 func newManifest(name string, parsed source.Manifest) *Manifest {
 	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.RawDocument{}, reconciled: map[Ref]objects.Object{}}
 	m.documents, m.documentsErr = apis.RawDocuments(m.Data)
+	m.secrets = map[Ref][]apis.RawDocument{}
+	m.markedKeys = sync.OnceValue(func() []source.SecretKey { return source.MarkedKeys(m.Data, m.documents) })
+	m.withClaims = sync.OnceValue(func() []objects.Object {
+		return filter(m.Objects, func(o objects.Object) bool { return objects.HasClaims([]objects.Object{o}) })
+	})
 	for i := range m.documents {
-		if ref := refOfDocument(&m.documents[i]); ref.Kind != "" && !m.has(ref) {
+		ref := refOfDocument(&m.documents[i])
+		if ref.Kind == apis.KindSecret {
+			m.secrets[ref] = append(m.secrets[ref], m.documents[i])
+		}
+		if ref.Kind != "" && !m.has(ref) {
 			m.refs, m.byRef[ref] = append(m.refs, ref), &m.documents[i]
 		} else if m.has(ref) && isHookCopy(m.byRef[ref], &m.documents[i]) {
 			m.byRef[ref] = &m.documents[i]

@@ -1,7 +1,6 @@
 package manifests
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -71,26 +70,32 @@ func (m *Manifest) secretRefs() []Ref {
 	return filter(m.refs, func(r Ref) bool { return r.Kind == apis.KindSecret && m.isReconciled(r) })
 }
 
-// versionsOf returns the documents of an object that may take effect. An install hook and an upgrade hook may share a name.
+// versionsOf returns the documents of a Secret that may take effect. An install hook and an upgrade hook may share a name.
 func (m *Manifest) versionsOf(ref Ref) []apis.RawDocument {
-	return filter(m.documents, func(d apis.RawDocument) bool { return refOfDocument(&d) == ref && !isHookCopy(&d, m.byRef[ref]) })
+	return filter(m.secrets[ref], func(d apis.RawDocument) bool { return !isHookCopy(&d, m.byRef[ref]) })
 }
 
 // editOf describes the change of an input's Secret. The claims of all inputs count, because helm template --output-dir writes one file
 // for each template. So do the claims of the replaced file, because their data outlives them.
 func (a *applier) editOf(in *Manifest, next *corev1.Secret) source.SecretEdit {
-	ref, replaced := refOf(next), &Manifest{}
+	ref, sources := refOf(next), slices.Clip(a.inputs)
 	edit := source.SecretEdit{
 		Next: next,
 		File: func() ([]apis.RawDocument, []source.SecretKey) {
 			return in.versionsOf(ref), slices.Concat(a.Secrets.MayChange, in.markedKeys())
 		},
-		Related: func() []objects.Object {
-			return slices.Concat(objectsOf(a.inputs), replaced.Objects, source.ReadersOf(objects.Ref(ref), objectsOf(a.dir.files)))
+		Related: func() (related []objects.Object) {
+			for _, m := range sources {
+				related = append(related, m.withClaims()...)
+			}
+			for _, f := range a.dir.files {
+				related = append(related, source.ReadersOf(objects.Ref(ref), f.withClaims())...)
+			}
+			return related
 		},
 	}
 	if f := a.dir.fileDefining(ref); f != nil {
-		replaced = f
+		sources = append(sources, f)
 		if held := a.Secrets.held(ref); held != nil {
 			edit.Before = append(edit.Before, source.SecretValues(held))
 			return edit
@@ -133,8 +138,6 @@ func (d *Dir) fileDefining(ref Ref) *Manifest {
 	return nil
 }
 
-func (m *Manifest) markedKeys() []source.SecretKey { return source.MarkedKeys(m.Data, m.documents) }
-
 // markChangedSecrets passes --change-secret on to the agent. A mark stays while its key keeps the value, because the agent may not have
 // read the installed file.
 func (a *applier) markChangedSecrets(plan *Plan) error {
@@ -161,7 +164,7 @@ func (a *applier) markChangedSecrets(plan *Plan) error {
 func (a *applier) keysToMark(secret Ref, values map[string]string) (keys []source.SecretKey) {
 	var before map[string]string
 	var marked []source.SecretKey
-	if f := a.dir.fileDefining(secret); f != nil && bytes.Contains(f.Data, []byte(source.ChangeSecretMark)) {
+	if f := a.dir.fileDefining(secret); f != nil && len(f.markedKeys()) > 0 {
 		before, marked = f.byRef[secret].SecretValues(), f.markedKeys()
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
