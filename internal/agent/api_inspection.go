@@ -35,7 +35,9 @@ func (i inspector) Usage(ctx context.Context, o agentapi.UsageOptions) (*statsap
 	case o.Rates:
 		summary, err = provider.Usage(ctx, pods)
 	default:
-		summary, _, err = provider.Sample(ctx, pods)
+		if summary = i.nodeStats.PodMemory(ctx, pods); len(summary.Pods) == 0 { // only the runtime knows pods without cgroups
+			summary, _, err = provider.Sample(ctx, pods)
+		}
 	}
 	if err != nil && summary != nil && len(summary.Pods) > 0 { // one hung container must not hide the others
 		klog.InfoS("Cannot measure all pods", "err", err)

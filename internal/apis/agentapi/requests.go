@@ -110,7 +110,7 @@ type CommandRequest struct {
 	apps.CommandOverrides
 }
 
-// UsageOptions select the parts of a usage summary that take time. Memory and cumulative CPU times are always included.
+// UsageOptions select the parts of a usage summary that take time. Without any, only the working set of each pod is certain.
 type UsageOptions struct {
 	// Rates adds the CPU rates, which take a second to measure.
 	Rates bool

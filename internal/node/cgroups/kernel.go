@@ -36,8 +36,8 @@ type kernel interface {
 	children(n Name, d Driver) ([]string, error)
 	// pids lists the processes of a cgroup and its descendants.
 	pids(n Name, d Driver) ([]int, error)
-	// usage measures an existing cgroup.
-	usage(n Name, d Driver) (Usage, error)
+	// usage measures the group at a path.
+	usage(group string) (Usage, error)
 	// stats reads the counters of the group at a path.
 	stats(group string) (Stats, error)
 	// remove removes a cgroup and its descendants, which must have no processes.

@@ -73,7 +73,7 @@ func (k *fakeKernel) children(n Name, d Driver) ([]string, error) {
 
 func (k *fakeKernel) pids(n Name, d Driver) ([]int, error) { return k.procs[n.Path(d)], nil }
 
-func (k *fakeKernel) usage(Name, Driver) (Usage, error) { return Usage{}, nil }
+func (k *fakeKernel) usage(string) (Usage, error) { return Usage{}, nil }
 
 func (k *fakeKernel) stats(string) (Stats, error) { return Stats{}, nil }
 

@@ -21,12 +21,27 @@ type Usage struct {
 
 // UsageOfAll returns the total usage of all pods. found is false without pod cgroups.
 func (m *Manager) UsageOfAll(ctx context.Context) (u Usage, found bool, err error) {
-	return measure(ctx, m, m.root, m.kernel.usage)
+	return measure(ctx, m, m.root, m.usage)
 }
 
 // UsageOfPod measures a pod. found is false if it has no cgroup.
 func (m *Manager) UsageOfPod(ctx context.Context, p *corev1.Pod) (u Usage, found bool, err error) {
-	return measure(ctx, m, PodName(m.root, p), m.kernel.usage)
+	return measure(ctx, m, PodName(m.root, p), m.usage)
+}
+
+func (m *Manager) usage(n Name, d Driver) (Usage, error) { return m.kernel.usage(n.Path(d)) }
+
+// MemoryOfContainers sums the working sets of a pod's sandbox and running containers. The pod's own cgroup would add the page cache of
+// exited containers. found is false if the pod has no cgroup.
+func (m *Manager) MemoryOfContainers(ctx context.Context, p *corev1.Pod) (bytes uint64, found bool, err error) {
+	return measure(ctx, m, PodName(m.root, p), func(n Name, d Driver) (sum uint64, _ error) {
+		dirs, err := m.kernel.children(n, d)
+		for _, dir := range dirs {
+			u, _ := m.kernel.usage(filepath.Join(n.Path(d), dir)) // it may just have exited
+			sum += uint64(u.WorkingSetBytes)
+		}
+		return sum, err
+	})
 }
 
 // measure calls read for a cgroup. found is false if it does not exist.
@@ -58,8 +73,7 @@ type usageFiles struct {
 	usage, limit, inactive, count string
 }
 
-func (l *linux) usage(n Name, d Driver) (Usage, error) {
-	path := n.Path(d)
+func (l *linux) usage(path string) (Usage, error) {
 	if l.machineInfo.V2 {
 		dir := filepath.Join(mountPoint, path)
 		return usageFiles{dir, dir, "memory.current", "memory.max", "inactive_file", "pids.current"}.read()

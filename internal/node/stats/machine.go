@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node"
@@ -143,6 +144,18 @@ func (m *Machine) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 			measured.MemoryBytes, measured.Processes = group.WorkingSetBytes, group.Processes
 		}
 		out = append(out, measured)
+	}
+	return out
+}
+
+// PodMemory returns only the working set of each pod that has a cgroup. That is much quicker than asking each shim.
+func (m *Machine) PodMemory(ctx context.Context, pods []corev1.Pod) *statsapi.Summary {
+	out := &statsapi.Summary{}
+	for i := range pods {
+		if bytes, found, _ := m.Cgroups.MemoryOfContainers(ctx, &pods[i]); found { // after an error, the pod's memory is unknown
+			ref := statsapi.PodReference{Name: pods[i].Name, Namespace: pods[i].Namespace, UID: string(pods[i].UID)}
+			out.Pods = append(out.Pods, statsapi.PodStats{PodRef: ref, Memory: &statsapi.MemoryStats{WorkingSetBytes: &bytes}})
+		}
 	}
 	return out
 }

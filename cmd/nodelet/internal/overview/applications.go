@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+	"k8s.io/utils/ptr"
 
-	"nodelet.dev/nodelet/cmd/nodelet/internal/top"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -74,6 +74,12 @@ func (a *Agent) addState(all []Application) []Application {
 		origin := pod.Origin(&a.Pods[i])
 		byOrigin[origin] = contents{byOrigin[origin].workloads, append(byOrigin[origin].pods, a.Pods[i])}
 	}
+	memory := map[string]uint64{} // by pod UID
+	for i := range a.Usage.Pods {
+		if used := &a.Usage.Pods[i]; used.Memory != nil {
+			memory[used.PodRef.UID] = ptr.Deref(used.Memory.WorkingSetBytes, 0)
+		}
+	}
 	// indexOf finds an application by the name that a problem gives to the application or to one of its objects.
 	indexOf := map[string]int{}
 	for i := range all {
@@ -99,7 +105,7 @@ func (a *Agent) addState(all []Application) []Application {
 		}
 		latest := h.Releases[len(h.Releases)-1]
 		all[i].Release, all[i].Outcome, all[i].Provenance, all[i].Updated = latest.Number, latest.Result, latest.Provenance, latest.Time
-		all[i].countPods(byOrigin[h.Origin], &a.Usage)
+		all[i].countPods(byOrigin[h.Origin], memory)
 	}
 	for _, p := range a.Status.ActiveProblems {
 		if i, found := indexOf[p.Object]; found {
@@ -140,19 +146,17 @@ func objectNames(h *apps.History, refs []manifests.Ref) (names []string) {
 	return names
 }
 
-func (app *Application) countPods(c contents, usage *statsapi.Summary) {
+func (app *Application) countPods(c contents, memory map[string]uint64) {
 	for _, w := range c.workloads {
 		app.ReadyPods, app.DesiredPods = app.ReadyPods+w.Status.Ready, app.DesiredPods+w.Status.Replicas
 	}
 	for i := range c.pods {
+		app.MemoryBytes += memory[string(c.pods[i].UID)]
 		if p := &c.pods[i]; !pod.FromWorkload(p) && !pod.RunsToCompletion(&p.Spec) && p.DeletionTimestamp == nil {
 			app.DesiredPods++
 			if podutil.IsPodReady(p) {
 				app.ReadyPods++
 			}
 		}
-	}
-	for _, used := range top.Pods(usage, c.pods, "") {
-		app.MemoryBytes += used.MemoryBytes
 	}
 }
