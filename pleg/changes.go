@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // Change is a changed pod with its latest status, which is empty if the pod is gone.
@@ -64,19 +66,12 @@ func (c *Changes) putRelistSnapshot(l Listed) {
 	c.mu.Lock()
 	c.relistSnapshot = &l
 	c.mu.Unlock()
-	c.signal()
+	host.Notify(c.wake)
 }
 
 func (c *Changes) put(change Change) {
 	c.mu.Lock()
 	c.set[change.UID] = change
 	c.mu.Unlock()
-	c.signal()
-}
-
-func (c *Changes) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	host.Notify(c.wake)
 }

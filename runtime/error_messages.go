@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	crierrors "k8s.io/cri-api/pkg/errors"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -157,7 +158,7 @@ func (e *registryUnreachableError) Unwrap() error { return e.cause }
 
 // explainPullError prefixes a registry's error with a uniform summary and advice.
 func explainPullError(class pod.Class, reason, image, credentialsFile string, err error) error {
-	registry := registryOf(image)
+	registry := printable.Registry(image)
 	switch advice := tlsAdvice(err, registry); {
 	case advice != "":
 		return fmt.Errorf("%s: %w", advice, err)

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/distribution/reference"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -72,7 +72,7 @@ func (m *imageManager) pullWithCredentials(ctx context.Context, name string, aut
 	if len(auths) == 0 {
 		image, err := m.pulls.pull(ctx, pullKey{image: name}, prePull)
 		if pod.ClassOf(err) == pod.ClassUnauthorized {
-			err = withCredentialDetail(err, fmt.Sprintf("no credentials for registry %s are configured", registryOf(name)), lookupErr)
+			err = withCredentialDetail(err, fmt.Sprintf("no credentials for registry %s are configured", printable.Registry(name)), lookupErr)
 		}
 		return image, err
 	}
@@ -96,7 +96,7 @@ func (m *imageManager) pullWithCredentials(ctx context.Context, name string, aut
 		return Image{}, pullErr
 	}
 	return Image{}, withCredentialDetail(pullErr,
-		fmt.Sprintf("registry %s refused the %s", registryOf(name), strings.Join(tried, ", and the ")), lookupErr)
+		fmt.Sprintf("registry %s refused the %s", printable.Registry(name), strings.Join(tried, ", and the ")), lookupErr)
 }
 
 // withCredentialDetail adds the credentials that were tried, and any error in finding them, to a pull error.
@@ -105,12 +105,4 @@ func withCredentialDetail(err error, detail string, lookupErr error) error {
 		detail += "; " + lookupErr.Error()
 	}
 	return &pod.Error{Class: pod.ClassOf(err), Reason: pod.ReasonOf(err, ReasonPull), Err: pod.WithAdvice(err, detail)}
-}
-
-func registryOf(image string) string {
-	named, err := reference.ParseNormalizedNamed(image)
-	if err != nil {
-		return image
-	}
-	return reference.Domain(named)
 }

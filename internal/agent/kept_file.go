@@ -24,6 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/controller/release"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
@@ -89,7 +90,7 @@ func (f *keptFile) read() (b objects.Backup) {
 	if err == nil {
 		b, err = checkpoint.DecodeBackup(data)
 	}
-	f.content, f.unusable = data, readlimit.Cause(err)
+	f.content, f.unusable = data, filetree.WithoutPath(err)
 	return b
 }
 

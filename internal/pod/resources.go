@@ -231,3 +231,13 @@ func ExtendedResource(name corev1.ResourceName) bool {
 	domain, _, found := strings.Cut(string(name), "/")
 	return found && domain != "kubernetes.io" && !strings.HasSuffix(domain, ".kubernetes.io")
 }
+
+// LastResources returns the last known resources of an instance: those of its last resize, or else those that it was
+// created with (Made).
+func LastResources(cr ContainerRecord, inst Container) (applied AppliedResources, resized bool) {
+	if cr.Applied != nil && cr.Applied.ID == inst.ID {
+		return *cr.Applied, true
+	}
+	initial, known := DecodeResources(inst.Made)
+	return AppliedResources{ID: inst.ID, Resources: initial, Unknown: !known}, false
+}

@@ -23,7 +23,7 @@ func (e StateRecovered) apply(m *Manager) {
 	}
 	// Of two pods with one name, the first becomes active: the one that is not deleted, or else the newer one.
 	pods := slices.SortedFunc(slices.Values(e.Pods), func(a, b pod.Instance) int {
-		return cmp.Or(pod.ScopedKey(a.Pod).Compare(pod.ScopedKey(b.Pod)), compareDeletion(a, b),
+		return cmp.Or(pod.ScopedKey(a.Pod).Compare(pod.ScopedKey(b.Pod)), pod.CompareBool(a.Record.Deletion() != nil, b.Record.Deletion() != nil),
 			b.Pod.CreationTimestamp.Compare(a.Pod.CreationTimestamp.Time), cmp.Compare(a.Pod.UID, b.Pod.UID))
 	})
 	for _, in := range pods {
@@ -57,17 +57,6 @@ func (m *Manager) recoverPod(in pod.Instance) {
 	if evicted && m.Node.isStatic(instance.Pod) { // an older agent evicted it, and it must not wait for the pressure to end
 		m.Emit(m.suspensions.resumeEvicted(instance.Key)...)
 	}
-}
-
-// compareDeletion sorts deleted pods last.
-func compareDeletion(a, b pod.Instance) int {
-	deleted := func(in pod.Instance) int {
-		if in.Record.Deletion() != nil {
-			return 1
-		}
-		return 0
-	}
-	return cmp.Compare(deleted(a), deleted(b))
 }
 
 // apply records the initial relist. Pods without a checkpoint become orphans, to be adopted or deleted.

@@ -7,10 +7,10 @@ import (
 	"net"
 	"net/http"
 
-	"golang.org/x/sys/unix"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host"
 )
 
 type userKey struct{}
@@ -33,7 +33,7 @@ type peerListener struct{ net.Listener }
 // Accept implements net.Listener.
 func (l peerListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if peer := unixPeer(conn); peer != nil {
+	if peer := host.UnixPeer(conn); peer != nil {
 		conn = peerConn{conn, &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("uid %d, pid %d", peer.Uid, peer.Pid)}}
 	}
 	return conn, err
@@ -46,20 +46,3 @@ type peerConn struct {
 
 // RemoteAddr implements net.Conn.
 func (c peerConn) RemoteAddr() net.Addr { return c.peer }
-
-// unixPeer returns the credentials of the client of a Unix socket, or nil.
-func unixPeer(c net.Conn) (peer *unix.Ucred) {
-	conn, ok := c.(*net.UnixConn)
-	if !ok {
-		return nil
-	}
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return nil
-	}
-	controlErr := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if controlErr != nil || err != nil {
-		return nil
-	}
-	return peer
-}

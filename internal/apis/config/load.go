@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -114,7 +115,7 @@ func (s Sources) files() (list []file, errs []*Error) {
 		if err != nil && (required || !errors.Is(err, fs.ErrNotExist)) {
 			errs = append(errs, &Error{
 				Origin: Origin{Kind: FromDropIn, Name: dir},
-				Reason: fmt.Sprintf("cannot read the drop-ins: %v", readlimit.Cause(err)), cause: err,
+				Reason: fmt.Sprintf("cannot read the drop-ins: %v", filetree.WithoutPath(err)), cause: err,
 			})
 		}
 		for _, path := range paths {
@@ -145,7 +146,7 @@ func read(path string) ([]byte, error) {
 	if _, tooLarge := errors.AsType[*readlimit.TooLargeError](err); tooLarge {
 		return text, nil
 	}
-	return text, readlimit.Cause(err)
+	return text, filetree.WithoutPath(err)
 }
 
 // misnamedFileWarnings reports files that look like configuration but were skipped because of their extension. Loading

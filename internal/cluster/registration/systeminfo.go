@@ -15,10 +15,10 @@ import (
 // SystemInfo returns the static part of status.nodeInfo. root is "/" except in tests. Missing files, as in many
 // containers and VMs, leave their fields empty.
 func SystemInfo(root string, nodeInfo node.Info, kubeletVersion string) corev1.NodeSystemInfo {
-	machineID := readLine(root, "etc/machine-id")
+	machineID := readText(root, "etc/machine-id")
 	info := corev1.NodeSystemInfo{
 		MachineID:       machineID,
-		SystemUUID:      cmp.Or(readLine(root, "sys/class/dmi/id/product_uuid"), machineID),
+		SystemUUID:      cmp.Or(readText(root, "sys/class/dmi/id/product_uuid"), machineID),
 		BootID:          nodeInfo.BootID,
 		KernelVersion:   nodeInfo.Kernel,
 		OSImage:         cmp.Or(prettyName(root, "etc/os-release"), prettyName(root, "usr/lib/os-release"), "Linux"),
@@ -34,11 +34,7 @@ func SystemInfo(root string, nodeInfo node.Info, kubeletVersion string) corev1.N
 
 // prettyName returns PRETTY_NAME from an os-release file.
 func prettyName(root, file string) string {
-	text, err := readlimit.File(filepath.Join(root, file), readlimit.System)
-	if err != nil {
-		return ""
-	}
-	for l := range strings.Lines(string(text)) {
+	for l := range strings.Lines(readText(root, file)) {
 		if value, ok := strings.CutPrefix(strings.TrimSpace(l), "PRETTY_NAME="); ok {
 			return strings.Trim(value, `"'`)
 		}
@@ -46,8 +42,8 @@ func prettyName(root, file string) string {
 	return ""
 }
 
-// readLine returns the content of a file that has one line.
-func readLine(root, file string) string {
+// readText returns the content of a file without the white space around it, or "" if it is unreadable.
+func readText(root, file string) string {
 	text, err := readlimit.File(filepath.Join(root, file), readlimit.System)
 	if err != nil {
 		return ""

@@ -40,7 +40,7 @@ type Version struct {
 // LoadVersion starts with the cluster's version as last stored in a root directory, or else that of the installed kubeadm.
 func LoadVersion(ctx context.Context, rootDir, nodelet string) *Version {
 	v := &Version{file: filepath.Join(rootDir, VersionFile), nodelet: nodelet}
-	known := readLine(rootDir, VersionFile)
+	known := readText(rootDir, VersionFile)
 	if known == "" {
 		ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 		defer cancel()
@@ -88,7 +88,7 @@ func (v *Version) Refresh(ctx context.Context, client rest.Interface) bool {
 		return false
 	}
 	v.cluster.Store(&info.GitVersion)
-	if readLine("/", v.file) != info.GitVersion {
+	if readText("/", v.file) != info.GitVersion {
 		if err := atomicfile.Replace(v.file, []byte(info.GitVersion+"\n"), 0o644); err != nil {
 			klog.ErrorS(err, "Cannot store the version of the cluster")
 		}

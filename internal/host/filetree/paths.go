@@ -71,7 +71,7 @@ func IgnoreMissing(err error) error {
 	return err
 }
 
-// WithoutPath strips the path from a PathError.
+// WithoutPath strips the operation and the path from a PathError, for messages that already name both.
 func WithoutPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err

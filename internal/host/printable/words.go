@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/distribution/reference"
 )
 
 // List joins at most limit items, and counts the rest.
@@ -13,6 +15,15 @@ func List(items []string, separator string, limit int) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(items[:limit], separator), len(items)-limit)
 	}
 	return strings.Join(items, separator)
+}
+
+// Registry returns the registry of an image, or the whole name if it is not valid.
+func Registry(image string) string {
+	named, err := reference.ParseNormalizedNamed(image)
+	if err != nil {
+		return image
+	}
+	return reference.Domain(named)
 }
 
 // Image shortens the digest in the name of an image.

@@ -52,14 +52,6 @@ func File(name string, limit int) ([]byte, error) {
 	return data, nil
 }
 
-// Cause strips the operation and the path from a PathError, for messages that already name both.
-func Cause(err error) error {
-	if e, ok := errors.AsType[*os.PathError](err); ok {
-		return e.Err
-	}
-	return err
-}
-
 // CommandLineBytes limits CommandLine, because a process can make its command line as large as its address space. The library
 // procfs reads up to 1 MiB, which is too much for a scan of every process.
 const CommandLineBytes = 4096

@@ -12,6 +12,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // PollPeriod is the polling period while a pull runs.
@@ -220,7 +221,7 @@ func (w *Watcher) apply(samples map[string]Sample, now time.Time) {
 	for _, t := range w.advance(samples, now) {
 		text := fmt.Sprintf("Pulling image %q: %s", t.waiter.image, t.notice.Text)
 		if t.notice.Kind == Stalled {
-			text += fmt.Sprintf("; check the network, and the registry %s", registryOf(t.name))
+			text += fmt.Sprintf("; check the network, and the registry %s", printable.Registry(t.name))
 		}
 		t.waiter.notify(t.notice.Kind, text)
 	}
@@ -260,12 +261,4 @@ func FullName(name string) string {
 		return name
 	}
 	return full.String()
-}
-
-func registryOf(image string) string {
-	named, err := reference.ParseNormalizedNamed(image)
-	if err != nil {
-		return image
-	}
-	return reference.Domain(named)
 }

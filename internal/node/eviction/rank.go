@@ -99,11 +99,6 @@ func Victim(s Signal, dedicatedImageFS bool, pods []Pod) (Pod, bool) {
 // compare sorts pods in eviction order.
 func compare(a, b *Pod, s Signal, dedicatedImageFS bool) int {
 	x, y := a.rank(s, dedicatedImageFS), b.rank(s, dedicatedImageFS)
-	if x.exceeds != y.exceeds {
-		if x.exceeds {
-			return -1
-		}
-		return 1
-	}
-	return cmp.Or(cmp.Compare(x.priority, y.priority), cmp.Compare(y.amount, x.amount), pod.CompareKeys(pod.KeyOf(a.Pod), pod.KeyOf(b.Pod)))
+	return cmp.Or(pod.CompareBool(y.exceeds, x.exceeds), cmp.Compare(x.priority, y.priority), cmp.Compare(y.amount, x.amount),
+		pod.CompareKeys(pod.KeyOf(a.Pod), pod.KeyOf(b.Pod)))
 }

@@ -40,31 +40,24 @@ func RowOf(p *corev1.Pod) Row {
 		f := faults[i]
 		r.Why, r.Expiry = f.Describe(p), f.Wait.Expiry()
 		if restart, found := faults.First(Restarted); found && (f.Kind == Unready || f.Kind == GateClosed) {
-			r.Why = joinMessages(r.Why, restart.Describe(p))
+			r.Why = printable.Sentence(r.Why, restart.Describe(p))
 		}
 		if sidecar, found := faults.First(KeepsJobRunning); found && f.Kind != KeepsJobRunning {
-			r.Why = joinMessages(r.Why, sidecar.Describe(p))
+			r.Why = printable.Sentence(r.Why, sidecar.Describe(p))
 		}
 	}
 	if i := pendingInit(p); i >= 0 { // a later container has a message only if its image cannot be pulled
 		for _, s := range slices.Concat(p.Status.InitContainerStatuses[i+1:], p.Status.ContainerStatuses) {
 			if w := s.State.Waiting; w != nil && w.Reason == "PodInitializing" && w.Message != "" {
-				r.Why = joinMessages(s.Name+": "+cmp.Or(diagnosesOf(p)[s.Name].Wait.Why(), w.Message), r.Why)
+				r.Why = printable.Sentence(s.Name+": "+cmp.Or(diagnosesOf(p)[s.Name].Wait.Why(), w.Message), r.Why)
 			}
 		}
 	}
 	if name := diagnosesOf(p)[""].FullVolume; name != "" {
-		r.Why = joinMessages(fmt.Sprintf("the memory emptyDir %q is full or nearly so; a new pod gets an empty one", name), r.Why)
+		r.Why = printable.Sentence(fmt.Sprintf("the memory emptyDir %q is full or nearly so; a new pod gets an empty one", name), r.Why)
 	}
 	r.Why = printable.Line(r.Why) // containers write their own termination messages
 	return r
-}
-
-func joinMessages(first, second string) string {
-	if first == "" || second == "" {
-		return first + second
-	}
-	return first + "; " + second
 }
 
 // statusColumn returns the STATUS that kubectl shows.

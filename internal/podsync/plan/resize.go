@@ -109,7 +109,7 @@ func (b *builder) containersResizing() bool {
 // memory.
 func needsResize(spec *corev1.PodSpec, c *corev1.Container, cr pod.ContainerRecord, inst pod.Container, name corev1.ResourceName) bool {
 	desired := pod.ResourcesOfContainer(spec, c)
-	applied, resized := appliedResources(cr, inst)
+	applied, resized := pod.LastResources(cr, inst)
 	if applied.Unknown && !resized && desired == (pod.Resources{}) {
 		return false // no resources were ever requested
 	}
@@ -121,15 +121,6 @@ func needsResize(spec *corev1.PodSpec, c *corev1.Container, cr pod.ContainerReco
 	return resized && inst.Resources != nil && !resourcesMatch(inst.Resources, desired, name)
 }
 
-// appliedResources returns the last known resources of an instance, and whether it was resized since its creation.
-func appliedResources(cr pod.ContainerRecord, inst pod.Container) (applied pod.AppliedResources, resized bool) {
-	if cr.Applied != nil && cr.Applied.ID == inst.ID {
-		return *cr.Applied, true
-	}
-	initial, known := pod.DecodeResources(inst.Made)
-	return pod.AppliedResources{ID: inst.ID, Resources: initial, Unknown: !known}, false
-}
-
 // resizeContainer brings a running container to its desired resources, and reports whether that requires stopping it.
 func (b *builder) resizeContainer(c *corev1.Container, inst pod.Container) (stopped bool) {
 	cr := b.rec.Container(c.Name)
@@ -139,7 +130,7 @@ func (b *builder) resizeContainer(c *corev1.Container, inst pod.Container) (stop
 	if pod.Injected(c) && !inst.Matches(b.Pod, c) {
 		return false // the in-place update applies all changes at once
 	}
-	applied, _ := appliedResources(cr, inst)
+	applied, _ := pod.LastResources(cr, inst)
 	if b.resizeRequiresRestart(c, inst) {
 		if !inst.Matches(b.Pod, c) {
 			return false // the pending in-place update restarts it anyway
@@ -171,7 +162,7 @@ func (b *builder) resizeContainer(c *corev1.Container, inst pod.Container) (stop
 // nor does one whose resources are unknown: there may be no change at all.
 func (b *builder) resizeRequiresRestart(c *corev1.Container, inst pod.Container) bool {
 	cr := b.rec.Container(c.Name)
-	applied, resized := appliedResources(cr, inst)
+	applied, resized := pod.LastResources(cr, inst)
 	if applied.Unknown || pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindInit {
 		return false
 	}
@@ -186,7 +177,7 @@ func (b *builder) resizeRequiresRestart(c *corev1.Container, inst pod.Container)
 
 // Resized reports whether a running instance is known to have the resources of its spec.
 func Resized(p *corev1.Pod, c *corev1.Container, rec *pod.Record, inst pod.Container) bool {
-	applied, _ := appliedResources(rec.Container(c.Name), inst)
+	applied, _ := pod.LastResources(rec.Container(c.Name), inst)
 	return applied.Unknown || applied.Matches("", pod.ResourcesOfContainer(&p.Spec, c))
 }
 
@@ -203,7 +194,7 @@ func (b *builder) updateContainerResources(c *corev1.Container, inst pod.Contain
 		return false
 	}
 	desired := pod.ResourcesOfContainer(&b.Pod.Spec, c)
-	applied, _ := appliedResources(cr, inst)
+	applied, _ := pod.LastResources(cr, inst)
 	intent := applied.WithIntent(name, desired)
 	cr.Applied = &intent
 	b.rec.SetContainer(c.Name, cr)

@@ -74,11 +74,12 @@ func (g *generator) setContainerResources(s *corev1.ContainerStatus, inst pod.Co
 	if len(spec.Resources.Requests) > 0 {
 		s.AllocatedResources = spec.Resources.Requests
 	}
-	actual, known := appliedResources(g.Record.Container(s.Name), inst)
-	if !known {
+	applied, _ := pod.LastResources(g.Record.Container(s.Name), inst)
+	if applied.Unknown {
 		s.Resources = inst.Resources
 		return
 	}
+	actual := applied.Resources
 	if actual == pod.ResourcesOfContainer(&g.Pod.Spec, spec) {
 		actual = pod.ResourcesOf(&spec.Resources) // omit inherited pod-level limits
 	}
@@ -118,16 +119,6 @@ func (g *generator) setPodResources(s *corev1.PodStatus) {
 		Requests: withCPUAndMemory(spec.Requests, actual.CPURequest, actual.MemoryRequest),
 		Limits:   withCPUAndMemory(spec.Limits, actual.CPULimit, actual.MemoryLimit),
 	}
-}
-
-// appliedResources returns the last known resources of an instance: those of its last resize, or else those that it was
-// created with (Made).
-func appliedResources(cr pod.ContainerRecord, inst pod.Container) (actual pod.Resources, known bool) {
-	actual, known = pod.DecodeResources(inst.Made)
-	if g := cr.Applied; g != nil && g.ID == inst.ID {
-		actual, known = g.Resources, !g.Unknown
-	}
-	return actual, known
 }
 
 // withCPUAndMemory returns a copy of list with the given amounts. Unchanged quantities keep their notation.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -76,7 +77,7 @@ func (f *Follower) checkOut(ctx context.Context, path string) error {
 	}
 	dir, err := os.OpenInRoot(f.clone, filepath.Clean(path)+"/")
 	if err != nil {
-		return fmt.Errorf("it has no directory %s: %w", path, readlimit.Cause(err))
+		return fmt.Errorf("it has no directory %s: %w", path, filetree.WithoutPath(err))
 	}
 	return dir.Close()
 }

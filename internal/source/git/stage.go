@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"nodelet.dev/nodelet/internal/host/atomicfile"
-	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -53,7 +53,7 @@ func (d manifestDir) stage(top, path string, commit source.GitCommit) (*staged, 
 		}
 		name := filepath.Join(path, e.Name())
 		if err := s.add(root, name, d.join(source.GitFiles, e.Name())); err != nil {
-			return nil, fmt.Errorf("cannot copy %s: %w", name, readlimit.Cause(err))
+			return nil, fmt.Errorf("cannot copy %s: %w", name, filetree.WithoutPath(err))
 		}
 	}
 	if len(s.manifests) == 0 {

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
-	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/host/filetree"
 )
 
 // Change is the result of a command for one object.
@@ -119,7 +119,7 @@ func (p *Plan) Commit(ctx context.Context) error {
 			staged[i], err = atomicfile.Stage(cmp.Or(e.backupOf, e.path), e.after, 0o600) // it may hold Secrets
 		}
 		if err != nil {
-			return fmt.Errorf("%w: cannot write %s: %w", ErrUnchanged, e.path, readlimit.Cause(err))
+			return fmt.Errorf("%w: cannot write %s: %w", ErrUnchanged, e.path, filetree.WithoutPath(err))
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", ErrUnchanged, context.Cause(ctx))

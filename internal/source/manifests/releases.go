@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/source"
 )
@@ -113,7 +114,7 @@ func Restorable(h *apps.History) (numbers []int, err error) {
 	numbers = restorable(h, func(n int) bool {
 		_, statErr := os.Stat(releasePath(h.Origin, n))
 		if statErr != nil && !errors.Is(statErr, fs.ErrNotExist) {
-			err = fmt.Errorf("cannot list the kept manifests of the application %q: %w", h.Name, readlimit.Cause(statErr))
+			err = fmt.Errorf("cannot list the kept manifests of the application %q: %w", h.Name, filetree.WithoutPath(statErr))
 		}
 		return statErr == nil
 	})

@@ -78,10 +78,7 @@ func (l *Log) Run(ctx context.Context, store Store) error {
 		if !l.save(store) {
 			wait = retryAfter
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
+		host.Sleep(ctx, wait)
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/wrap"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // pollPeriod is how often a followed group is checked for new pods.
@@ -80,7 +80,7 @@ func (f *follower) update(ctx context.Context, pods []*corev1.Pod, first bool) e
 		names, err := f.containers(p)
 		containerErr = errors.Join(containerErr, err)
 		for _, name := range names {
-			key, status := containerKey{p.UID, name}, target.StatusOf(p, name)
+			key, status := containerKey{p.UID, name}, pod.StatusOf(&p.Status, name)
 			before := f.lastContainerIDs[key]
 			seen[key] = before
 			started := status.State.Running != nil || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil

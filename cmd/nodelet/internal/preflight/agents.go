@@ -17,8 +17,8 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -41,7 +41,7 @@ func checkRootDir(m Machine, dir string) lockStatus {
 		return lockStatus{result: warn(name, "run it with sudo", "cannot access %s: permission denied", dir)}
 	case err != nil:
 		return lockStatus{result: fail(name, "choose another path with --root-dir, or make it a directory",
-			"cannot use %s: %v", dir, readlimit.Cause(err))}
+			"cannot use %s: %v", dir, filetree.WithoutPath(err))}
 	}
 	pid, held := lockHolder(m, info, path)
 	if !held {

@@ -15,6 +15,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/host/criinfo"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -72,7 +73,7 @@ func checkCNIConfig(m Machine, dir string) (Result, cniNetwork) {
 	missingFix := fmt.Sprintf("write one: %s/10-bridge.conflist with the plugins bridge and portmap, or install a network add-on", dir)
 	entries, err := os.ReadDir(m.path(dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fail(name, "run it with sudo", "cannot read %s: %v", dir, readlimit.Cause(err)), cniNetwork{}
+		return fail(name, "run it with sudo", "cannot read %s: %v", dir, filetree.WithoutPath(err)), cniNetwork{}
 	}
 	var files []string
 	for _, e := range entries {
@@ -86,7 +87,7 @@ func checkCNIConfig(m Machine, dir string) (Result, cniNetwork) {
 	file := files[0]
 	text, err := readlimit.File(m.path(file), readlimit.System)
 	if err != nil {
-		return fail(name, "run it with sudo", "cannot read %s: %v", file, readlimit.Cause(err)), cniNetwork{}
+		return fail(name, "run it with sudo", "cannot read %s: %v", file, filetree.WithoutPath(err)), cniNetwork{}
 	}
 	network := cniNetwork{file: file}
 	err = json.Unmarshal(text, &network)

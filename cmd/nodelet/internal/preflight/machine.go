@@ -81,35 +81,17 @@ func clockSynchronized() (bool, error) {
 	return state != unix.TIME_ERROR && t.Status&unix.STA_UNSYNC == 0, nil
 }
 
-func dial(ctx context.Context, path string) (int, error) {
+// dial returns the process that listens on a socket, or 0 if it is unknown.
+func dial(ctx context.Context, path string) (pid int, _ error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
 		return 0, err
 	}
-	pid := peerPID(conn)
+	if peer := host.UnixPeer(conn); peer != nil {
+		pid = int(peer.Pid)
+	}
 	return pid, conn.Close()
-}
-
-// peerPID returns the process that listens at the other end of a connection.
-func peerPID(conn net.Conn) (pid int) {
-	socket, isUnix := conn.(*net.UnixConn)
-	if !isUnix {
-		return 0
-	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return 0
-	}
-	err = raw.Control(func(fd uintptr) {
-		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			pid = int(cred.Pid)
-		}
-	})
-	if err != nil {
-		return 0
-	}
-	return pid
 }
 
 func (m Machine) path(path string) string {

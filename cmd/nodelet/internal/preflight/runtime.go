@@ -18,7 +18,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/criinfo"
-	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/host/filetree"
 )
 
 // containerdFile is the default path of containerd's configuration.
@@ -110,7 +110,7 @@ func checkSocket(ctx context.Context, m Machine, path string) (pid int, r Result
 	case errors.Is(err, fs.ErrPermission):
 		return 0, fail(name, "run it with sudo", "cannot access %s: permission denied", path)
 	case err != nil:
-		return 0, fail(name, start, "cannot access %s: %v", path, readlimit.Cause(err))
+		return 0, fail(name, start, "cannot access %s: %v", path, filetree.WithoutPath(err))
 	case info.Mode().Type() != fs.ModeSocket:
 		return 0, fail(name, "name the runtime's socket with --runtime-endpoint", "%s is not a socket", path)
 	}

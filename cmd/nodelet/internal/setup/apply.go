@@ -15,7 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
-	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/host/filetree"
 )
 
 // criTimeout is how long containerd may take to serve CRI after a restart. rollbackTimeout bounds the revert of a failed change.
@@ -125,7 +125,7 @@ func (m Machine) writeFile(path string, text *string) error {
 		err = atomicfile.Replace(full, []byte(*text), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot write %s: %w", path, readlimit.Cause(err))
+		return fmt.Errorf("cannot write %s: %w", path, filetree.WithoutPath(err))
 	}
 	return nil
 }

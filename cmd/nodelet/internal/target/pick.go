@@ -39,12 +39,6 @@ func Starting(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodPending && p.Status.Reason == ""
 }
 
-// StatusOf returns the status of a container, which is zero if the pod reports none.
-func StatusOf(p *corev1.Pod, container string) corev1.ContainerStatus {
-	status, _ := podutil.GetContainerStatus(pod.Statuses(p), container)
-	return status
-}
-
 // Containers returns the names of all containers of a pod: init, regular and ephemeral ones.
 func Containers(p *corev1.Pod) []string {
 	initial, regular, ephemeral := containersByKind(&p.Spec)

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"google.golang.org/grpc/codes"
 
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
 
@@ -85,7 +86,7 @@ func (o *operation) publish(ctx, podCtx context.Context) error {
 		return err
 	}
 	// The runtime would create the path, and the pod would write to the node's disk.
-	if !o.mounted && !exists(path) {
+	if !o.mounted && !filetree.Exists(path) {
 		return fmt.Errorf("CSI driver %s reported success, but %s does not exist; the driver must mount %s at the same path "+
 			"with mountPropagation Bidirectional", o.volume.Driver, path, o.m.o.Root)
 	}
@@ -98,11 +99,6 @@ func (o *operation) publish(ctx, podCtx context.Context) error {
 		o.expand(ctx, podCtx) // before the first container starts
 	}
 	return nil
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
 }
 
 func (o *operation) unpublish(ctx context.Context) error {

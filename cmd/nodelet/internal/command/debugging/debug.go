@@ -164,7 +164,7 @@ func (f *debugFlags) securityContext(p *corev1.Pod) *corev1.SecurityContext {
 		return profile
 	}
 	name, _, _ := target.Container(p, f.target) // an unknown default container falls back to nobodyUID
-	if user := target.StatusOf(p, name).User; user != nil && user.Linux != nil {
+	if user := pod.StatusOf(&p.Status, name).User; user != nil && user.Linux != nil {
 		sc.RunAsUser, sc.RunAsGroup = &user.Linux.UID, &user.Linux.GID
 	} else if c, _ := pod.Find(&p.Spec, name); c != nil && c.SecurityContext != nil {
 		sc.RunAsUser, sc.RunAsGroup = c.SecurityContext.RunAsUser, c.SecurityContext.RunAsGroup
@@ -234,7 +234,7 @@ func (d *debugContainer) await(
 		if p.UID != d.pod.UID {
 			return false, fmt.Errorf("pod %s was replaced", key)
 		}
-		d.pod, state = p, target.StatusOf(p, d.name).State
+		d.pod, state = p, pod.StatusOf(&p.Status, d.name).State
 		if reached(state) {
 			return true, nil
 		}
@@ -255,7 +255,7 @@ func (d *debugContainer) startFailure(ctx context.Context) error {
 			continue
 		}
 		cause := e.Annotations[podmanager.DebugCauseAnnotation]
-		if d.target != "" && target.StatusOf(d.pod, d.target).State.Running == nil {
+		if d.target != "" && pod.StatusOf(&d.pod.Status, d.target).State.Running == nil {
 			cause += "; omit --target"
 		}
 		return fmt.Errorf("container %s was removed because it cannot start: %s", d.name, cause)

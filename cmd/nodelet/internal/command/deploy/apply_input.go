@@ -18,6 +18,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/source"
@@ -170,7 +171,7 @@ func (r *inputReader) add(key, name string, read func() ([]byte, error)) error {
 	r.seen[key] = true
 	data, err := read()
 	if err != nil {
-		return fmt.Errorf("cannot read the manifest %s: %w", name, readlimit.Cause(err))
+		return fmt.Errorf("cannot read the manifest %s: %w", name, filetree.WithoutPath(err))
 	}
 	r.inputs, r.bytes = append(r.inputs, input{name, data}), r.bytes+len(data)
 	if len(r.inputs) > inputFilesMax || r.bytes > inputBytesMax {

@@ -12,7 +12,6 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/logs"
-	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/diagnosis"
@@ -60,7 +59,7 @@ func (w commandWaiter) wait(startTimeout time.Duration) error {
 
 func (w commandWaiter) failure(p *corev1.Pod) error {
 	code, why := cli.ExitFailure, describePodState(p) // a command that was stopped has failed even if it exits with 0
-	if exit := target.StatusOf(p, p.Spec.Containers[0].Name).State.Terminated; exit != nil && exit.ExitCode > 0 {
+	if exit := pod.StatusOf(&p.Status, p.Spec.Containers[0].Name).State.Terminated; exit != nil && exit.ExitCode > 0 {
 		code = int(exit.ExitCode)
 		if diagnosis.RowOf(p).Status == "Error" {
 			why = fmt.Sprintf("exit code %d", code) // the pod's state would repeat the last line of the log

@@ -6,21 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
-	"golang.org/x/term"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
 )
-
-func isTerminalInput(in io.Reader) bool {
-	file, is := in.(*os.File)
-	return is && term.IsTerminal(int(file.Fd()))
-}
 
 // confirm prompts for confirmation. It requires a terminal.
 func confirm(ctx context.Context, in io.Reader, out io.Writer) (bool, error) {
-	if !isTerminalInput(in) {
+	if stream.TerminalOf(in) == nil {
 		return false, errors.New("nothing was changed: cannot prompt for confirmation without a terminal; use --yes")
 	}
 	fmt.Fprint(out, "Make these changes? [y/N] ")

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
-	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -73,7 +73,7 @@ func makePrivate(out io.Writer) error {
 		return nil
 	}
 	if err := file.Chmod(0o600); err != nil {
-		return readlimit.Cause(err)
+		return filetree.WithoutPath(err)
 	}
 	if isExposed() {
 		return errors.New("its file system ignores modes")

@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images/local"
@@ -147,7 +148,7 @@ func (s *setupRun) plan(results []preflight.Result) (setup.Plan, error) {
 // skipsOptionalChanges reports whether only optional changes remain, and they cannot be confirmed. Scripts rely on success
 // for a machine that is ready.
 func (s *setupRun) skipsOptionalChanges(results []preflight.Result) bool {
-	if s.options.yes || s.options.dryRun || isTerminalInput(s.cmd.InOrStdin()) {
+	if s.options.yes || s.options.dryRun || stream.TerminalOf(s.cmd.InOrStdin()) != nil {
 		return false
 	}
 	required, err := s.plan(slices.DeleteFunc(slices.Clone(results), func(r preflight.Result) bool { return r.Optional }))
