@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller"
 	"nodelet.dev/nodelet/internal/controller/workload"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/network/enforcer"
 	"nodelet.dev/nodelet/internal/network/proxy"
@@ -138,9 +139,7 @@ func (a api) Undrain(ctx context.Context) error {
 func (a api) Drained(ctx context.Context) (out agentapi.DrainState, err error) {
 	err = a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if out.Drained = m.Suspended(podmanager.ReasonDrained); out.Drained {
-			for _, key := range m.Running() {
-				out.RemainingPods = append(out.RemainingPods, key.String())
-			}
+			out.RemainingPods = printable.Strings(m.Running())
 		}
 		return nil, nil
 	})

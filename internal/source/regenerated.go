@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // A chart that is rendered without the API generates its passwords again, but the data of its claims needs the old passwords. So an
@@ -38,11 +39,7 @@ func (k SecretKey) String() string { return k.Name + "/" + k.Key }
 
 // JoinSecretKeys returns a value for the mark and for --change-secret.
 func JoinSecretKeys(keys []SecretKey) string {
-	var texts []string
-	for _, key := range keys {
-		texts = append(texts, key.String())
-	}
-	return strings.Join(texts, ",")
+	return strings.Join(printable.Strings(keys), ",")
 }
 
 // MarkComment returns the comment that permits new values for some keys.

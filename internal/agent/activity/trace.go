@@ -6,7 +6,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/podworkers"
 )
 
@@ -22,7 +22,7 @@ func (t *Tracker) traceBatch(ctx context.Context, w podworkers.Batch) (spanCtx c
 		return ctx, func(error) {}
 	}
 	attributes := append(podAttributes(w.Pod), attribute.String("nodelet.phase", w.Phase.String()),
-		attribute.StringSlice("nodelet.actions", plan.Strings(w.Actions)))
+		attribute.StringSlice("nodelet.actions", printable.Strings(w.Actions)))
 	return t.tracer.Start(ctx, "wave", attributes...)
 }
 

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/diagnosis"
@@ -296,5 +297,7 @@ func (t *Tracker) InFlight(uid types.UID) InFlight {
 	if p == nil {
 		return InFlight{}
 	}
-	return InFlight{Batch: plan.Strings(p.batch), Since: p.batchStart, Background: maps.Clone(p.background), Pulling: maps.Clone(p.pulling)}
+	return InFlight{
+		Batch: printable.Strings(p.batch), Since: p.batchStart, Background: maps.Clone(p.background), Pulling: maps.Clone(p.pulling),
+	}
 }

@@ -15,9 +15,9 @@ import (
 	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -139,7 +139,9 @@ func dumpOf(r *podsync.Report) podDump {
 	d := podDump{
 		Namespace: r.Pod.Namespace, Name: r.Pod.Name, UID: string(r.Pod.UID), Source: pod.Source(r.Pod), Origin: pod.Origin(r.Pod),
 		Phase: r.Phase.String(), Status: r.Status.Phase, Images: imagesOf(&r.Pod.Spec), WaitingReasons: r.Waits,
-		Plan:          planDump{Batch: plan.Strings(r.Plan.Wave), Background: plan.Strings(r.Plan.Background), WakeAt: r.Plan.WakeAt.Wall},
+		Plan: planDump{
+			Batch: printable.Strings(r.Plan.Wave), Background: printable.Strings(r.Plan.Background), WakeAt: r.Plan.WakeAt.Wall,
+		},
 		RuntimeStatus: runtimeStatusDump{TakenAt: r.Observed.TakenAt},
 		Record:        r.Record,
 		InMemory: inMemoryDump{

@@ -138,11 +138,7 @@ func asChanges(refs []objects.Ref) (changes []apps.Change) {
 }
 
 func listChanges(changes []apps.Change) string {
-	var names []string
-	for _, c := range changes {
-		names = append(names, c.String())
-	}
-	return printable.List(names, ", ", changesMax)
+	return printable.List(printable.Strings(changes), ", ", changesMax)
 }
 
 func adviceOnSecrets(secrets []apps.Change) string {

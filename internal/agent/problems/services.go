@@ -39,11 +39,7 @@ func (c ClosedService) covers(pods []*corev1.Pod) bool {
 
 // ListAddresses names the first few of some sockets.
 func ListAddresses(sockets []netip.AddrPort) string {
-	var addresses []string
-	for _, address := range sockets {
-		addresses = append(addresses, address.String())
-	}
-	return printable.List(addresses, ", ", addressesMax)
+	return printable.List(printable.Strings(sockets), ", ", addressesMax)
 }
 
 func (f *findings) addClosedServices(list []ClosedService) {

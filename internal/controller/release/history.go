@@ -7,6 +7,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -41,7 +42,7 @@ func (s *Stage) Histories() (out []apps.History) {
 		kept := slices.Concat(app.Kept, refsOf(s.unownedFrom(origin)))
 		out = append(out, apps.History{
 			Name: apps.ApplicationOf(origin), Origin: origin, RemovedAt: app.RemovedAt, Releases: withPlainNamespaces(app.Releases),
-			Kept: namesOf(kept), IgnoredHooks: namesOf(app.ignored), Install: s.describeInstall(app, inForce[origin]),
+			Kept: printable.Strings(kept), IgnoredHooks: printable.Strings(app.ignored), Install: s.describeInstall(app, inForce[origin]),
 		})
 	}
 	return out
@@ -55,10 +56,10 @@ func (s *Stage) describeInstall(app *Application, inForce []objects.Object) apps
 			pending = append(pending, asDeclared(o))
 		}
 	}
-	install := apps.Install{IsInstalling: s.isInstalling(app, pending), PendingHooks: namesOf(refsOf(pending))}
+	install := apps.Install{IsInstalling: s.isInstalling(app, pending), PendingHooks: printable.Strings(refsOf(pending))}
 	if install.IsInstalling && len(inForce) > 0 && s.hasSynced(app.Source) {
 		wholeSource := contents(&s.sources[app.Source].inForce)
-		install.UnusedHooks = namesOf(s.unusedHooks(inForce, wholeSource))
+		install.UnusedHooks = printable.Strings(s.unusedHooks(inForce, wholeSource))
 	}
 	return install
 }

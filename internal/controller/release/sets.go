@@ -45,13 +45,6 @@ func refsOf(list []objects.Object) (refs []objects.Ref) {
 	return refs
 }
 
-func namesOf(refs []objects.Ref) (names []string) {
-	for _, ref := range refs {
-		names = append(names, ref.String())
-	}
-	return names
-}
-
 // remove takes objects out of a set. Like put, it copies the lists that it changes.
 func remove(s *objects.Set, list []objects.Object) {
 	if len(list) > 0 {

@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -81,7 +82,7 @@ func TestReinstallKeepsTheValueOfAnInstallHook(t *testing.T) {
 	for _, value := range []string{"b", "c"} {
 		n.deliver(map[string]string{"/m": manifest(value)})
 		require.Equal(t, "/m:key=a", n.secrets())
-		require.Equal(t, []string{"secret/key"}, namesOf(refsOf(n.Backup(nil).Installed)))
+		require.Equal(t, []string{"secret/key"}, printable.Strings(refsOf(n.Backup(nil).Installed)))
 		n.restart()
 	}
 }
@@ -119,7 +120,7 @@ func TestSecretSurvivesADeletionWithoutTheAgent(t *testing.T) {
 	deletions := []apps.Deletion{{Origin: "/m", Object: secretKey("named")}, {Origin: "/m"}}
 	n.delete(deletions...)
 	require.Equal(t, []apps.Key{secretKey("db")}, n.Survivors(deletions))
-	require.Equal(t, []string{"secret/db"}, namesOf(refsOf(n.Backup(nil).All())))
+	require.Equal(t, []string{"secret/db"}, printable.Strings(refsOf(n.Backup(nil).All())))
 	n.restart()
 	require.Equal(t, "secret/key@0 job/seed-b@0", n.deliver(map[string]string{"/m": seeded("b")}))
 	require.Equal(t, "/m:db=a /m:key=b", n.secrets())
@@ -133,7 +134,7 @@ func TestRestoredObjectsKeepTheirVersionsThroughTheInstall(t *testing.T) {
 	old.deliver(map[string]string{"/m": manifest("a") + secret("db", keep, "a")})
 	old.deliver(map[string]string{"/m": manifest("b")})
 	backup := old.Backup(nil)
-	require.Equal(t, []string{"secret/db", "secret/key"}, namesOf(refsOf(backup.All())))
+	require.Equal(t, []string{"secret/db", "secret/key"}, printable.Strings(refsOf(backup.All())))
 	require.Equal(t, []objects.SucceededJob{{Kind: "Job", Namespace: "default", Name: "seed-b"}}, backup.Jobs, "the upgrade has ignored it")
 	backup.Jobs = nil // they are restored to the workloads
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -63,10 +64,8 @@ func (j *judge) recordChanges(failure *Failure) {
 		out = []apps.Change{{What: apps.UnknownChange}}
 	}
 	slices.SortFunc(out, func(a, b apps.Change) int { return strings.Compare(a.String(), b.String()) })
-	failure.Changed, failure.Changes = slices.Compact(out), nil
-	for _, change := range failure.Changed {
-		failure.Changes = append(failure.Changes, change.String())
-	}
+	failure.Changed = slices.Compact(out)
+	failure.Changes = printable.Strings(failure.Changed)
 }
 
 // hashWithImage returns the SpecHash that a container would have with another image.

@@ -9,6 +9,14 @@ import (
 	"github.com/distribution/reference"
 )
 
+// Strings returns the text of each item, or nil if there are none.
+func Strings[T fmt.Stringer](items []T) (texts []string) {
+	for _, item := range items {
+		texts = append(texts, item.String())
+	}
+	return texts
+}
+
 // List joins at most limit items, and counts the rest.
 func List(items []string, separator string, limit int) string {
 	if len(items) > limit {

@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images/pullrecords"
 )
 
@@ -131,11 +132,7 @@ func (c *Client) removeExitedContainers(ctx context.Context, image *Image) (inUs
 }
 
 func (i *Image) removable(nameOrID string) error {
-	var pods []string
-	for _, u := range i.UsedBy {
-		pods = append(pods, u.String())
-	}
-	switch pods = slices.Compact(pods); {
+	switch pods := slices.Compact(printable.Strings(i.UsedBy)); {
 	case len(pods) > 0 && i.UsedBy[0].Workload != "":
 		return fmt.Errorf("cannot remove image %q: a good revision of %s needs it for a rollback; use --force to remove it anyway",
 			nameOrID, strings.Join(pods, ", "))

@@ -257,12 +257,3 @@ func (p Plan) String() string {
 	}
 	return b.String()
 }
-
-// Strings formats actions for logging.
-func Strings(actions []Action) []string {
-	out := make([]string, 0, len(actions))
-	for _, a := range actions {
-		out = append(out, a.String())
-	}
-	return out
-}

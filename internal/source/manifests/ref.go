@@ -44,10 +44,7 @@ func (r Ref) String() string {
 // formatRefs names objects in a message.
 func formatRefs(refs []Ref) string {
 	const namedMax = 20
-	var names []string
-	for _, r := range refs[:min(len(refs), namedMax)] {
-		names = append(names, r.String())
-	}
+	names := printable.Strings(refs[:min(len(refs), namedMax)])
 	if len(refs) > namedMax {
 		names = append(names, fmt.Sprintf("and %d more", len(refs)-namedMax))
 	}

@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -136,10 +137,8 @@ func ofURL(h *apps.History, c contents) Application {
 }
 
 // objectNames returns the names of some objects, and of those that the recorded releases have added or changed, such as Services.
-func objectNames(h *apps.History, refs []manifests.Ref) (names []string) {
-	for _, ref := range refs {
-		names = append(names, ref.String())
-	}
+func objectNames(h *apps.History, refs []manifests.Ref) []string {
+	names := printable.Strings(refs)
 	for i := range h.Releases {
 		names = slices.Concat(names, h.Releases[i].Added, h.Releases[i].Changed)
 	}

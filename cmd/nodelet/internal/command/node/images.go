@@ -261,10 +261,7 @@ An image from the agent's images directory is imported again until you remove it
 
 // imageUsers returns the sorted, unique names of the pods that use an image.
 func imageUsers(list []local.User) []string {
-	var out []string
-	for _, u := range list {
-		out = append(out, u.String())
-	}
+	out := printable.Strings(list)
 	slices.Sort(out)
 	return slices.Compact(out)
 }
