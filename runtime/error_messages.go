@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	goruntime "runtime"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -189,12 +190,7 @@ func messageContains(err error, substrings ...string) bool {
 		return false
 	}
 	text := strings.ToLower(messageOf(err))
-	for _, substring := range substrings {
-		if strings.Contains(text, strings.ToLower(substring)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(substrings, func(s string) bool { return strings.Contains(text, strings.ToLower(s)) })
 }
 
 func messageOf(err error) string { return status.Convert(err).Message() }

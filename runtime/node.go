@@ -67,10 +67,7 @@ func (c *Client) node() convert.Node {
 
 // thermalThrottleMaskedPaths returns the CPUs' thermal throttle directories. They are masked because they leak the node's activity.
 func thermalThrottleMaskedPaths() []string {
-	paths, err := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle")
-	if err != nil {
-		return nil // the pattern is a constant and valid
-	}
+	paths, _ := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") // the pattern is a constant and valid
 	slices.Sort(paths)
 	return paths
 }

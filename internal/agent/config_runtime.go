@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/images"
@@ -43,9 +44,7 @@ func runtimeOptions(c config.Configuration, nodeInfo node.Info) runtime.Options 
 	}
 	o.RuntimeHandler = runtimeHandler(c)
 	o.CredentialsFile = images.CredentialsFile(&c)
-	if c.ResolvConf != nil {
-		o.ResolvConf = *c.ResolvConf
-	}
+	o.ResolvConf = ptr.Deref(c.ResolvConf, o.ResolvConf)
 	o.MaxParallelPulls = c.ParallelPulls()
 	if c.RegistryPullQPS != nil {
 		o.PullQPS = float64(*c.RegistryPullQPS)

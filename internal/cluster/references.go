@@ -31,18 +31,12 @@ func referencesOf(p *corev1.Pod) map[objects.Ref]bool {
 	}
 	out := map[objects.Ref]bool{}
 	for name := range configMaps {
-		out[refTo(objects.ConfigMap, p.Namespace, name)] = true
+		out[objects.Ref{Kind: objects.ConfigMap, Namespace: p.Namespace, Name: name}] = true
 	}
 	for name := range secrets {
-		out[refTo(objects.Secret, p.Namespace, name)] = true
+		out[objects.Ref{Kind: objects.Secret, Namespace: p.Namespace, Name: name}] = true
 	}
 	return out
-}
-
-func refTo(kind string, namespace, name string) objects.Ref {
-	ref := objects.Ref{Kind: kind}
-	ref.Namespace, ref.Name = namespace, name
-	return ref
 }
 
 // sync starts and stops watches to match the given references.

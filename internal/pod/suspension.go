@@ -1,5 +1,7 @@
 package pod
 
+import "k8s.io/utils/ptr"
+
 // The reasons of a [Suspension] for a drain and for a shutdown.
 const (
 	ReasonDrained    = "Drained"
@@ -37,9 +39,6 @@ type SuspendRequest struct {
 
 // Equal reports whether two requests are equal, ignoring Annotations.
 func (r SuspendRequest) Equal(other SuspendRequest) bool {
-	same := (r.GraceSeconds == nil) == (other.GraceSeconds == nil)
-	if same && r.GraceSeconds != nil {
-		same = *r.GraceSeconds == *other.GraceSeconds
-	}
-	return same && r.Disrupts == other.Disrupts && r.Reason == other.Reason && r.Message == other.Message
+	sameGrace := ptr.Equal(r.GraceSeconds, other.GraceSeconds)
+	return sameGrace && r.Disrupts == other.Disrupts && r.Reason == other.Reason && r.Message == other.Message
 }

@@ -97,11 +97,11 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 	return ContainerStatus{
 		ID:        c.GetId(),
 		SandboxID: c.GetPodSandboxId(),
-		Name:      containerName(c.GetLabels(), c.GetMetadata()),
+		Name:      cmp.Or(c.GetLabels()[LabelContainerName], c.GetMetadata().GetName()),
 		Kind:      pod.ParseKind(c.GetAnnotations()[AnnotationContainerKind]),
 		Attempt:   c.GetMetadata().GetAttempt(),
 		State:     containerState(c.GetState()),
-		Image:     imageName(c.GetAnnotations(), c.GetImage()),
+		Image:     cmp.Or(c.GetAnnotations()[AnnotationContainerImage], c.GetImage().GetUserSpecifiedImage(), c.GetImage().GetImage()),
 		ImageID:   c.GetImageRef(),
 		Hash:      cmp.Or(c.GetAnnotations()[annotationContainerSpecHash], c.GetAnnotations()[AnnotationHash]),
 		Made:      c.GetAnnotations()[AnnotationResources],      // CPU and memory at creation
@@ -143,22 +143,6 @@ func ContainerDetails(out ContainerStatus, status *runtimeapi.ContainerStatus) C
 		}}
 	}
 	return out
-}
-
-func containerName(labels map[string]string, metadata *runtimeapi.ContainerMetadata) string {
-	if name := labels[LabelContainerName]; name != "" {
-		return name
-	}
-	return metadata.GetName()
-}
-
-func imageName(annotations map[string]string, spec *runtimeapi.ImageSpec) string {
-	for _, name := range []string{annotations[AnnotationContainerImage], spec.GetUserSpecifiedImage()} {
-		if name != "" {
-			return name
-		}
-	}
-	return spec.GetImage()
 }
 
 func containerState(s runtimeapi.ContainerState) pod.State {

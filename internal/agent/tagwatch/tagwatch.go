@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"k8s.io/klog/v2"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -68,10 +69,7 @@ type result struct {
 
 // States returns the state of each followed tag.
 func (w *Watcher) States() []agentapi.FollowedTag {
-	if states := w.states.Load(); states != nil {
-		return *states
-	}
-	return nil
+	return ptr.Deref(w.states.Load(), nil)
 }
 
 // Load reads what the previous agent has stored. It must precede the other methods.

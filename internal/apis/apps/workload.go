@@ -2,7 +2,6 @@ package apps
 
 import (
 	"fmt"
-	"maps"
 	"strconv"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
@@ -136,10 +136,7 @@ func Claims(o *appsv1.StatefulSet) []*corev1.PersistentVolumeClaim {
 
 // Merge returns a new map with the entries of both; the second wins.
 func Merge(to, more map[string]string) map[string]string {
-	out := map[string]string{}
-	maps.Copy(out, to)
-	maps.Copy(out, more)
-	return out
+	return labels.Merge(to, more)
 }
 
 // SameOwner reports whether two pods belong to the same workload, or are bare pods of one namespace.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
 
 	"nodelet.dev/nodelet/internal/test/needs"
@@ -92,7 +93,7 @@ func render(want payload, group *int64) string {
 	var b strings.Builder
 	for _, name := range want.names() {
 		f := want[name]
-		fmt.Fprintf(&b, "%s %q %v %d:%d\n", name, f.data, atomicWriter{group: group}.fileMode(f), f.user, firstOf(0, group))
+		fmt.Fprintf(&b, "%s %q %v %d:%d\n", name, f.data, atomicWriter{group: group}.fileMode(f), f.user, ptr.Deref(group, 0))
 	}
 	return b.String()
 }

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/kubectl/pkg/util/fieldpath"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/values"
@@ -137,18 +139,9 @@ func (b *payloadBuilder) notFound(kind, name, key string) error {
 func (b *payloadBuilder) put(path string, data []byte, mode *int32, user *int64) {
 	b.out[filepath.Clean(path)] = file{
 		data: data,
-		mode: fs.FileMode(firstOf(0o644, mode, b.mode)).Perm(),
-		user: firstOf(0, user, b.user),
+		mode: fs.FileMode(ptr.Deref(cmp.Or(mode, b.mode), 0o644)).Perm(),
+		user: ptr.Deref(cmp.Or(user, b.user), 0),
 	}
-}
-
-func firstOf[T any](fallback T, values ...*T) T {
-	for _, v := range values {
-		if v != nil {
-			return *v
-		}
-	}
-	return fallback
 }
 
 func (b *payloadBuilder) configMap(name string, items []corev1.KeyToPath, optional *bool) error {

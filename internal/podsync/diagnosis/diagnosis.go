@@ -2,10 +2,10 @@ package diagnosis
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -63,10 +63,7 @@ func Set(p *corev1.Pod, diagnoses map[string]Diagnosis) {
 		return
 	}
 	text, _ := json.Marshal(diagnoses) // these fields always encode
-	annotations := map[string]string{}
-	maps.Copy(annotations, p.Annotations)
-	annotations[diagnosesAnnotation] = string(text)
-	p.Annotations = annotations
+	p.Annotations = labels.Merge(p.Annotations, map[string]string{diagnosesAnnotation: string(text)})
 }
 
 func diagnosesOf(p *corev1.Pod) (diagnoses map[string]Diagnosis) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -136,10 +137,7 @@ func isStopping(cr pod.ContainerRecord, inst pod.Container) bool {
 // killUnhealthy stops an instance that failed a liveness or startup probe. It is restarted regardless of its exit code,
 // unless the restart policy is Never. A pending in-place update is applied now, under any policy.
 func (b *builder) killUnhealthy(c *corev1.Container, inst pod.Container, probe *corev1.Probe, kind string) {
-	grace := pod.GracePeriod(b.Pod)
-	if probe.TerminationGracePeriodSeconds != nil {
-		grace = *probe.TerminationGracePeriodSeconds
-	}
+	grace := ptr.Deref(probe.TerminationGracePeriodSeconds, pod.GracePeriod(b.Pod))
 	message := fmt.Sprintf("Container %s failed %s probe", c.Name, kind)
 	specChanged := !inst.Matches(b.Pod, c)
 	if specChanged && pod.HotUpgradeOverride(b.Pod, c).RecreateImmediately {

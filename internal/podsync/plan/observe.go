@@ -1,8 +1,9 @@
 package plan
 
 import (
-	"maps"
 	"slices"
+
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -54,14 +55,11 @@ func recordSandboxes(rec *pod.Record, in Input) {
 
 // knownContainerNames returns the sorted names of the containers in the record or the runtime.
 func knownContainerNames(in Input) []string {
-	names := map[string]bool{}
-	for name := range in.Record.Containers {
-		names[name] = true
-	}
+	names := sets.KeySet(in.Record.Containers)
 	for _, c := range in.Observed.Containers {
-		names[c.Name] = true
+		names.Insert(c.Name)
 	}
-	return slices.Sorted(maps.Keys(names))
+	return sets.List(names)
 }
 
 func recordContainer(cr pod.ContainerRecord, name string, in Input) pod.ContainerRecord {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -34,10 +35,7 @@ func RequestStop(rec pod.Record, p *corev1.Pod, req pod.StopRequest, now pod.Tim
 	if d := p.DeletionGracePeriodSeconds; d != nil && (override == nil || *d < *override) {
 		override = d
 	}
-	grace := pod.GracePeriod(p)
-	if override != nil {
-		grace = *override
-	}
+	grace := ptr.Deref(override, pod.GracePeriod(p))
 	grace = max(grace, 1)
 	stop := pod.Stop{RequestedAt: now, GraceSeconds: grace, Deadline: now.Add(seconds(grace)), GracePending: true}
 	if old := rec.Stop; old != nil {

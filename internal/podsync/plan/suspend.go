@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -14,10 +15,7 @@ func RequestSuspend(rec pod.Record, p *corev1.Pod, req *pod.SuspendRequest, now 
 	if req == nil {
 		return resume(rec)
 	}
-	grace := pod.GracePeriod(p)
-	if req.GraceSeconds != nil {
-		grace = *req.GraceSeconds
-	}
+	grace := ptr.Deref(req.GraceSeconds, pod.GracePeriod(p))
 	grace = max(grace, 1)
 	suspension := pod.Suspension{RequestedAt: now, GraceSeconds: grace, Deadline: now.Add(seconds(grace)), GracePending: true}
 	if old := rec.Suspension; old != nil {

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -237,10 +238,6 @@ func (g *generator) gateOpen(t corev1.PodConditionType) bool {
 	if t == pod.InPlaceGate && pod.HasInPlaceGate(g.Pod) {
 		return g.Record.InPlace == nil
 	}
-	for _, c := range g.externalConditions() {
-		if c.Type == t {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
+	_, c := podutil.GetPodConditionFromList(g.externalConditions(), t)
+	return c != nil && c.Status == corev1.ConditionTrue
 }

@@ -20,10 +20,9 @@ func (h jsonLines) Enabled(_ context.Context, level slog.Level) bool { return en
 // Handle flattens pod references for log collectors: {"pod":"web","namespace":"shop"}.
 func (h jsonLines) Handle(ctx context.Context, r slog.Record) error {
 	flat := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
-	r.Attrs(func(a slog.Attr) bool {
+	for a := range r.Attrs {
 		flat.AddAttrs(normalizeAttr(a)...)
-		return true
-	})
+	}
 	if v := levelOf(r); v > 0 {
 		flat.AddAttrs(slog.Int("v", v))
 	}

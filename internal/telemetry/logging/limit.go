@@ -94,10 +94,9 @@ func (l *limiter) Handle(ctx context.Context, r slog.Record) error {
 func (l *limiter) keyOf(r slog.Record) string {
 	var key strings.Builder
 	fmt.Fprintf(&key, "%d %q%s", r.Level, r.Message, l.prefix)
-	r.Attrs(func(a slog.Attr) bool {
+	for a := range r.Attrs {
 		fingerprint(&key, a)
-		return true
-	})
+	}
 	return key.String()
 }
 
@@ -240,6 +239,6 @@ func (s *lineState) writeSummary(ctx context.Context) {
 	line := slog.NewRecord(s.newest.Time, s.newest.Level,
 		fmt.Sprintf("%s (repeated %d times in the last minute)", s.newest.Message, s.suppressed),
 		s.newest.PC)
-	line.AddAttrs(attrsOf(*s.newest)...)
+	line.AddAttrs(slices.Collect(s.newest.Attrs)...)
 	_ = s.next.Handle(ctx, line) // there is nowhere to report a logging error
 }

@@ -57,21 +57,12 @@ func (h *lineHandler) qualify(attrs []slog.Attr) []slog.Attr {
 }
 
 func (h *lineHandler) Handle(ctx context.Context, r slog.Record) error {
-	attrs := append(slices.Clip(h.attrs), h.qualify(attrsOf(r))...)
+	attrs := append(slices.Clip(h.attrs), h.qualify(slices.Collect(r.Attrs))...)
 	text, err := formatAttrs(ctx, attrs)
 	if err != nil {
 		return err
 	}
 	return h.writer.write(r, attrs, printable.Text(r.Message+text))
-}
-
-func attrsOf(r slog.Record) []slog.Attr {
-	attrs := make([]slog.Attr, 0, r.NumAttrs())
-	r.Attrs(func(a slog.Attr) bool {
-		attrs = append(attrs, a)
-		return true
-	})
-	return attrs
 }
 
 // stringify replaces a LogValuer with its String, because users search for pod="shop/web".

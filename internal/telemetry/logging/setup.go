@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/coreos/go-systemd/v22/journal"
@@ -99,7 +100,7 @@ func (klogText) Enabled(_ context.Context, level slog.Level) bool { return enabl
 
 func (h klogText) Handle(ctx context.Context, r slog.Record) error {
 	named := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
-	named.AddAttrs(stringify(attrsOf(r))...)
+	named.AddAttrs(stringify(slices.Collect(r.Attrs))...)
 	return h.sink.Handle(ctx, named)
 }
 
