@@ -154,11 +154,7 @@ func takeLock(path string) (*os.File, error) {
 
 // lockHolder returns the PID in the lock file, or 0.
 func lockHolder(name string) int {
-	text, err := readlimit.File(name, readlimit.System)
-	if err != nil {
-		return 0
-	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	pid, err := strconv.Atoi(readlimit.Text(name))
 	if err != nil {
 		return 0
 	}

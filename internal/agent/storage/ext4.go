@@ -40,17 +40,13 @@ func showsExt4Abort(path, device string) bool {
 		return true
 	}
 	// The mount table has the option too, but it grows with the number of pods.
-	options, err := readlimit.File(filepath.Join("/proc/fs/ext4", device, "options"), readlimit.System)
-	return err == nil && slices.Contains(strings.Fields(string(options)), "emergency_ro")
+	options := readlimit.Text(filepath.Join("/proc/fs/ext4", device, "options"))
+	return slices.Contains(strings.Fields(options), "emergency_ro")
 }
 
 // hasAbortedJournal reports whether the file system of a path on a writable mount refuses to start a change.
 func hasAbortedJournal(path, device string, survived *SurvivedErrors) bool {
-	text, err := readlimit.File(filepath.Join("/sys/fs/ext4", device, "errors_count"), readlimit.System)
-	if err != nil {
-		return false
-	}
-	count, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
+	count, err := strconv.ParseUint(readlimit.Text(filepath.Join("/sys/fs/ext4", device, "errors_count")), 10, 64)
 	return err == nil && survived.refusesChanges(device, count, func() error { return unix.Removexattr(path, missingAttribute) })
 }
 

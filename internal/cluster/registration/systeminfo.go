@@ -15,10 +15,10 @@ import (
 // SystemInfo returns the static part of status.nodeInfo. root is "/" except in tests. Missing files, as in many
 // containers and VMs, leave their fields empty.
 func SystemInfo(root string, nodeInfo node.Info, kubeletVersion string) corev1.NodeSystemInfo {
-	machineID := readText(root, "etc/machine-id")
+	machineID := readlimit.Text(filepath.Join(root, "etc/machine-id"))
 	info := corev1.NodeSystemInfo{
 		MachineID:       machineID,
-		SystemUUID:      cmp.Or(readText(root, "sys/class/dmi/id/product_uuid"), machineID),
+		SystemUUID:      cmp.Or(readlimit.Text(filepath.Join(root, "sys/class/dmi/id/product_uuid")), machineID),
 		BootID:          nodeInfo.BootID,
 		KernelVersion:   nodeInfo.Kernel,
 		OSImage:         cmp.Or(prettyName(root, "etc/os-release"), prettyName(root, "usr/lib/os-release"), "Linux"),
@@ -34,19 +34,10 @@ func SystemInfo(root string, nodeInfo node.Info, kubeletVersion string) corev1.N
 
 // prettyName returns PRETTY_NAME from an os-release file.
 func prettyName(root, file string) string {
-	for l := range strings.Lines(readText(root, file)) {
+	for l := range strings.Lines(readlimit.Text(filepath.Join(root, file))) {
 		if value, ok := strings.CutPrefix(strings.TrimSpace(l), "PRETTY_NAME="); ok {
 			return strings.Trim(value, `"'`)
 		}
 	}
 	return ""
-}
-
-// readText returns the content of a file without the white space around it, or "" if it is unreadable.
-func readText(root, file string) string {
-	text, err := readlimit.File(filepath.Join(root, file), readlimit.System)
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(text))
 }

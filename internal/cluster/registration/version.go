@@ -17,6 +17,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 const (
@@ -40,7 +41,7 @@ type Version struct {
 // LoadVersion starts with the cluster's version as last stored in a root directory, or else that of the installed kubeadm.
 func LoadVersion(ctx context.Context, rootDir, nodelet string) *Version {
 	v := &Version{file: filepath.Join(rootDir, VersionFile), nodelet: nodelet}
-	known := readText(rootDir, VersionFile)
+	known := readlimit.Text(v.file)
 	if known == "" {
 		ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 		defer cancel()
@@ -88,7 +89,7 @@ func (v *Version) Refresh(ctx context.Context, client rest.Interface) bool {
 		return false
 	}
 	v.cluster.Store(&info.GitVersion)
-	if readText("/", v.file) != info.GitVersion {
+	if readlimit.Text(v.file) != info.GitVersion {
 		if err := atomicfile.Replace(v.file, []byte(info.GitVersion+"\n"), 0o644); err != nil {
 			klog.ErrorS(err, "Cannot store the version of the cluster")
 		}

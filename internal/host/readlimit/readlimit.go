@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -61,4 +62,13 @@ const CommandLineBytes = 4096
 func CommandLine(proc string, pid int) string {
 	text, _ := File(filepath.Join(proc, strconv.Itoa(pid), "cmdline"), CommandLineBytes) // a truncated result is fine
 	return string(text)
+}
+
+// Text returns the content of a system file without the white space around it, or "" if it cannot be read.
+func Text(name string) string {
+	data, err := File(name, System)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(data))
 }

@@ -45,8 +45,7 @@ type topology struct {
 // readNetwork finds the bridges of the endpoints. With br_netfilter there are none to masquerade, and clients keep
 // their source address.
 func readNetwork(states []services.State) topology {
-	text, err := readlimit.File("/proc/sys/net/bridge/bridge-nf-call-iptables", readlimit.System)
-	if err == nil && strings.TrimSpace(string(text)) == "1" {
+	if readlimit.Text("/proc/sys/net/bridge/bridge-nf-call-iptables") == "1" {
 		return topology{}
 	}
 	var out topology

@@ -103,11 +103,7 @@ func (m Machine) path(path string) string {
 
 // readFile returns the trimmed content of a file, or "" if it cannot be read.
 func (m Machine) readFile(path string) string {
-	text, err := readlimit.File(m.path(path), readlimit.System)
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(text))
+	return readlimit.Text(m.path(path))
 }
 
 func (m Machine) exists(path string) bool {
