@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"strings"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
@@ -57,4 +58,10 @@ func reportRoutes(mux *http.ServeMux, a Reporter) {
 	mux.HandleFunc("GET /sidecarsets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.SidecarSets()) })
 	mux.HandleFunc("GET /services", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.Services()) })
 	debugHandlers(mux, a.Debug())
+}
+
+// FirstSegment returns the first segment of a request's path.
+func FirstSegment(path string) string {
+	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	return first
 }

@@ -6,6 +6,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
@@ -98,4 +99,13 @@ func jobDemand(spec *batchv1.JobSpec) WorkloadSize {
 
 func podDemand(pods int, t *corev1.PodTemplateSpec) WorkloadSize {
 	return WorkloadSize{Pods: int64(pods), Bytes: int64(pods) * int64(t.Size())}
+}
+
+// ResolveIntOrPercent resolves an integer or a percentage of n. An invalid value, which validation rejects, yields 0.
+func ResolveIntOrPercent(v *intstr.IntOrString, n int, roundUp bool) int {
+	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, roundUp)
+	if err != nil {
+		return 0
+	}
+	return out
 }

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/injection"
 	"nodelet.dev/nodelet/internal/pod"
@@ -92,7 +93,7 @@ func Partition(p *intstr.IntOrString, n int) int {
 	if p == nil {
 		return 0
 	}
-	keep := resolveIntOrPercent(*p, n)
+	keep := max(apps.ResolveIntOrPercent(p, n, true), 0)
 	if percent, ok := percentOf(*p); ok && n > 1 {
 		switch {
 		case percent < 100 && keep >= n:
@@ -109,16 +110,7 @@ func MaxUnavailable(m *intstr.IntOrString, n int) int {
 	if m == nil {
 		return 1
 	}
-	return resolveIntOrPercent(*m, n)
-}
-
-// resolveIntOrPercent resolves an integer or a percentage of n, rounding up. An invalid value, which validation rejects, yields 0.
-func resolveIntOrPercent(v intstr.IntOrString, n int) int {
-	out, err := intstr.GetScaledValueFromIntOrPercent(&v, n, true)
-	if err != nil {
-		return 0
-	}
-	return max(out, 0)
+	return max(apps.ResolveIntOrPercent(m, n, true), 0)
 }
 
 // percentOf returns the value of v if it is a percentage.

@@ -9,7 +9,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -68,8 +67,8 @@ func deploymentStrategy(deployment *appsv1.Deployment) strategy {
 		s.deadline = seconds(*spec.ProgressDeadlineSeconds)
 	}
 	if rolling := spec.Strategy.RollingUpdate; rolling != nil {
-		maxUnavailable := resolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false)
-		maxSurge := resolveIntOrPercent(rolling.MaxSurge, s.replicas, true)
+		maxUnavailable := apps.ResolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false)
+		maxSurge := apps.ResolveIntOrPercent(rolling.MaxSurge, s.replicas, true)
 		// If both round to 0, Kubernetes allows one unavailable pod.
 		if maxUnavailable > 0 || maxSurge > 0 {
 			s.maxUnavailable = maxUnavailable
@@ -89,7 +88,7 @@ func statefulSetStrategy(statefulSet *appsv1.StatefulSet) strategy {
 			s.partition = int(*rolling.Partition)
 		}
 		// A StatefulSet never surges, because each of its pods has an identity.
-		s.maxUnavailable = max(1, resolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false))
+		s.maxUnavailable = max(1, apps.ResolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false))
 	}
 	return s
 }
@@ -100,7 +99,7 @@ func daemonSetStrategy(daemonSet *appsv1.DaemonSet, node *corev1.Node) strategy 
 	s := defaultStrategy(&spec.Template, 1, spec.MinReadySeconds)
 	s.onDelete = spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType
 	rolling := spec.UpdateStrategy.RollingUpdate
-	hasMaxSurge := rolling != nil && resolveIntOrPercent(rolling.MaxSurge, 1, true) > 0
+	hasMaxSurge := rolling != nil && apps.ResolveIntOrPercent(rolling.MaxSurge, 1, true) > 0
 	if hasMaxSurge && !s.onDelete {
 		s.maxUnavailable = 0
 		s.deadline = revision.DefaultDeadline
@@ -135,15 +134,6 @@ func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) string {
 }
 
 func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
-
-// resolveIntOrPercent resolves an integer or a percentage of n. An invalid value, which validation rejects, yields 0.
-func resolveIntOrPercent(v *intstr.IntOrString, n int, roundUp bool) int {
-	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, roundUp)
-	if err != nil {
-		return 0
-	}
-	return out
-}
 
 // CannotRestart returns why a workload does not support a rolling restart, or "".
 func CannotRestart(o apps.Object) string {

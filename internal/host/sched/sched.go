@@ -7,6 +7,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // Forever is the timeout that never expires.
@@ -50,10 +52,7 @@ func (Real) NewSignal() Signal { return make(signal, 1) }
 type signal chan struct{}
 
 func (s signal) Notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	host.Notify(s)
 }
 
 func (s signal) Wait(ctx context.Context, timeout time.Duration) bool {

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/apis/rbac"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
 
@@ -76,7 +77,7 @@ func isPublic(a rbac.Request) bool {
 			(a.Resource == "selfsubjectaccessreviews" || a.Resource == "selfsubjectrulesreviews")
 	}
 	return a.Verb == "get" &&
-		slices.Contains([]string{"api", "apis", "openapi", "version", "healthz", "livez", "readyz"}, firstSegment(a.Path))
+		slices.Contains([]string{"api", "apis", "openapi", "version", "healthz", "livez", "readyz"}, server.FirstSegment(a.Path))
 }
 
 // allowsKubeletPath applies the kubelet's rules to its paths.

@@ -117,7 +117,7 @@ func (h *handler) serve(w *response, r *http.Request) error {
 // admit applies RBAC to a pod's request, and returns the catalog of served kinds. It reads the agent's state only when
 // necessary, so that health checks and logs work while the agent is stuck.
 func (h *handler) admit(q request) (*catalog, error) {
-	a, first := q.attributes(), firstSegment(q.URL.Path)
+	a, first := q.attributes(), server.FirstSegment(q.URL.Path)
 	mayBeCustom := (first == "apis" || first == "openapi") && h.builtin.find(q.resource) == nil
 	if !mayBeCustom && (q.user.Pod == "" || isPublic(a)) {
 		return h.builtin, nil

@@ -9,12 +9,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/server"
 )
-
-func firstSegment(path string) string {
-	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	return first
-}
 
 func isHealthPath(path string) bool {
 	return path == "/healthz" || path == "/livez" || path == "/readyz"
@@ -35,7 +31,7 @@ func nodeSubresources(path string) []string {
 	case isPodsPath(path):
 		return []string{"pods", "proxy"}
 	case isMetricsPath(path):
-		return []string{firstSegment(path)}
+		return []string{server.FirstSegment(path)}
 	}
 	return nil
 }

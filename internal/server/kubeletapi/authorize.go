@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -114,11 +113,6 @@ func durationOr(configured *metav1.Duration, standard time.Duration) time.Durati
 	return standard
 }
 
-func firstSegment(r *http.Request) string {
-	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	return first
-}
-
 // authorize returns nil when the user may make the request.
 func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserInfo, r *http.Request) error {
 	if slices.Contains(user.Groups, mastersGroup) {
@@ -160,7 +154,7 @@ func attributesOf(r *http.Request) (verb string, subresources []string) {
 		http.MethodGet: "get", http.MethodPost: "create", http.MethodPut: "update", http.MethodPatch: "patch", http.MethodDelete: "delete",
 	}[r.Method]
 	const proxy = "proxy"
-	switch first := firstSegment(r); first {
+	switch first := server.FirstSegment(r.URL.Path); first {
 	case "stats", "metrics":
 		return verb, []string{first}
 	case "logs":

@@ -116,7 +116,7 @@ func newHandler(o Options) http.Handler {
 // withoutDebugging disables the debugging endpoints. It uses an allowlist, so that new routes are disabled by default.
 func withoutDebugging(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch firstSegment(r) {
+		switch server.FirstSegment(r.URL.Path) {
 		case "healthz", "pods", "stats", "metrics":
 			next.ServeHTTP(w, r)
 		default:

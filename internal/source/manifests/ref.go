@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
@@ -34,11 +35,7 @@ func refOfDocument(p *apis.RawDocument) Ref { return NewRef(p.Kind, p.Namespace,
 
 // String returns the name as users write it, such as deployment/web or shop/pod/web.
 func (r Ref) String() string {
-	name := strings.ToLower(r.Kind) + "/" + r.Name
-	if r.Namespace != "" && r.Namespace != corev1.NamespaceDefault {
-		name = r.Namespace + "/" + name
-	}
-	return printable.Line(name) // the names of skipped objects are not validated
+	return printable.Line(apps.Key(r).String()) // the names of skipped objects are not validated
 }
 
 // formatRefs names objects in a message.
