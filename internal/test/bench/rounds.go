@@ -50,6 +50,7 @@ func (b *bench) measures(s stage, subject string) bool {
 func (b *bench) stages(subject string, round int) []stage {
 	return slices.DeleteFunc([]stage{
 		{name: "empty", run: b.memoryIdle},
+		{name: "typical", run: b.typical, baselines: true},
 		{name: "single", run: b.singlePod, crun: true, baselines: true},
 		{name: "restart", run: b.restart},
 		{name: "swap", run: b.imageUpdate, onlyNodelet: true, crun: true},
@@ -75,7 +76,7 @@ func (b *bench) measuresRawCRI() bool { return b.agent.subject == subjectNodelet
 // isNodelet reports whether the agent is nodelet, on any OCI runtime.
 func (b *bench) isNodelet() bool { return b.agent.subject != subjectKubelet }
 
-// onContainerd measures each agent, in an order that alternates between rounds.
+// onContainerd runs the selected stages of each agent.
 func onContainerd(ctx context.Context, o options, dir string, r *results) error {
 	subjects := append([]string{subjectNodelet}, o.baselineSubjects()...)
 	if o.crun != "" {
@@ -84,14 +85,21 @@ func onContainerd(ctx context.Context, o options, dir string, r *results) error 
 	if o.kubelet != "" {
 		subjects = append(subjects, subjectKubelet)
 	}
-	for round := range o.rounds {
+	return takeTurns(o.rounds, subjects, func(subject string, round int) error {
+		b := &bench{o: o, results: r}
+		if len(b.stages(subject, round)) == 0 {
+			return nil
+		}
+		return b.onNewContainerd(ctx, subject, filepath.Join(dir, fmt.Sprint(subject, round)), func() error { return b.runStages(ctx, round) })
+	})
+}
+
+// takeTurns measures each subject once in each round, in an order that alternates between rounds.
+func takeTurns(rounds int, subjects []string, measure func(subject string, round int) error) error {
+	subjects = slices.Clone(subjects)
+	for round := range rounds {
 		for _, subject := range subjects {
-			b := &bench{o: o, results: r}
-			if len(b.stages(subject, round)) == 0 {
-				continue
-			}
-			runStages := func() error { return b.runStages(ctx, round) }
-			if err := b.onNewContainerd(ctx, subject, filepath.Join(dir, fmt.Sprint(subject, round)), runStages); err != nil {
+			if err := measure(subject, round); err != nil {
 				return err
 			}
 		}
