@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,8 +12,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -180,31 +177,16 @@ func changeWithWatchers(ctx context.Context, o options, dir string, r *results) 
 
 // watchPods opens watches on the read-only Kubernetes API, and reads them until ctx is done.
 func (n fakeNode) watchPods(ctx context.Context, count int, readers *sync.WaitGroup) error {
-	kubeconfig, err := n.command(ctx, "kubeconfig")
-	if err != nil {
-		return err
-	}
-	config, err := clientcmd.RESTConfigFromKubeConfig(kubeconfig)
-	if err != nil {
-		return err
-	}
-	client, err := rest.HTTPClientFor(config)
+	api, err := n.podAPI(ctx)
 	if err != nil {
 		return err
 	}
 	for range count {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, config.Host+"/api/v1/pods?watch=true", http.NoBody)
+		events, err := api.watch(ctx, "")
 		if err != nil {
 			return err
 		}
-		resp, err := client.Do(request)
-		if err != nil {
-			return err
-		}
-		readers.Go(func() { _, _ = io.Copy(io.Discard, resp.Body); _ = resp.Body.Close() })
-		if resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("cannot watch pods: %s", resp.Status)
-		}
+		readers.Go(func() { _, _ = io.Copy(io.Discard, events); _ = events.Close() })
 	}
 	return nil
 }

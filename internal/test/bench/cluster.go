@@ -44,8 +44,18 @@ func (c testCluster) kubectl(ctx context.Context, stdin string, args ...string) 
 	return nil
 }
 
-// cluster measures the agent as the only node of a cluster.
-func (b *bench) cluster(ctx context.Context) (err error) {
+// cluster measures the idle agent as the only node of a cluster.
+func (b *bench) cluster(ctx context.Context) error {
+	return b.inCluster(ctx, func(plane testCluster) error {
+		if err := plane.kubectl(ctx, workloads(1, clusterPods, 0), "apply", "-f", "-"); err != nil {
+			return err
+		}
+		return b.measureIdle(ctx, clusterPods, "Cluster", fmt.Sprintf("%d pods of a cluster", clusterPods))
+	})
+}
+
+// inCluster restarts the agent as the only node of a new cluster, measures it, and deletes the cluster's pods.
+func (b *bench) inCluster(ctx context.Context, measure func(testCluster) error) error {
 	plane, err := startCluster(ctx, b.agent.path("controlplane"))
 	if err != nil {
 		return err
@@ -62,10 +72,7 @@ func (b *bench) cluster(ctx context.Context) (err error) {
 	if err := b.agent.start(ctx); err != nil {
 		return err
 	}
-	if err := plane.kubectl(ctx, workloads(1, clusterPods, 0), "apply", "-f", "-"); err != nil {
-		return err
-	}
-	if err := b.measureIdle(ctx, clusterPods, "Cluster", fmt.Sprintf("%d pods of a cluster", clusterPods)); err != nil {
+	if err := measure(plane); err != nil {
 		return err
 	}
 	if err := plane.kubectl(ctx, "", "delete", "namespace", "bench", "--timeout", readyWait.String()); err != nil {

@@ -1,5 +1,5 @@
-// Command bench compares nodelet with the kubelet, podman, Docker and raw CRI calls in one run, because figures of two runs
-// on a shared machine are not comparable. It is the program behind make bench.
+// Command bench compares nodelet with the kubelet, Kubernetes, podman, Docker and raw CRI calls in one run, because figures of two
+// runs on a shared machine are not comparable. It is the program behind make bench.
 package main
 
 import (
@@ -55,12 +55,13 @@ func (o *options) baselineSubjects() []string { return slices.Sorted(maps.Keys(o
 func main() {
 	o := options{stages: regexp.MustCompile("")}
 	flag.StringVar(&o.nodelet, "nodelet", "bin/nodelet", "the binary to measure")
-	flag.StringVar(&o.kubelet, "kubelet", "", "a kubelet to compare it with")
+	flag.StringVar(&o.kubelet, "kubelet", "", "a kubelet to compare it with; the stage application adds a control plane")
 	flag.StringVar(&o.docker, "docker", "", "absolute path of Debian's unpacked docker.io to compare it with, in the stage alternatives")
 	flag.StringVar(&o.compose, "compose", "", "a docker-compose for that Docker")
 	flag.StringVar(&o.podman, "podman", "", "a podman to compare it with, in the stages podman and stack")
 	flag.StringVar(&o.crun, "crun", "", "absolute path of a crun to compare with runc, in the stages single, swap, burst and podman")
-	flag.Func("baseline", "earlier versions, separated by spaces, for the stages command, single, burst and growth", o.setBaselines)
+	flag.Func("baseline", "earlier versions, separated by spaces, for the stages command, typical, single, burst, application and growth",
+		o.setBaselines)
 	flag.StringVar(&o.flavor, "flavor", string(testenv.V2), "containerd to measure on: debian or v2")
 	flag.Func("run", "regular expression for the stages to run", func(text string) (err error) {
 		o.stages, err = regexp.Compile(text)
@@ -68,7 +69,7 @@ func main() {
 	})
 	flag.BoolVar(&o.hostNetwork, "host-network", true, "run pods in the host network, so that CNI does not hide the agents' cost")
 	flag.StringVar(&o.profiles, "profiles", "", "directory that receives nodelet's profiles of the change stages")
-	flag.StringVar(&o.chart, "chart", "bin/bench.svg", "file that receives a chart of the comparison with the kubelet")
+	flag.StringVar(&o.chart, "chart", "bin/bench.svg", "file that receives a chart of the comparison with the kubelet and Kubernetes")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds in which the agents take turns")
 	flag.IntVar(&o.samples, "samples", 5, "samples of each single-pod measure in a round")
 	flag.IntVar(&o.burst, "burst", 50, "pods of a burst")
@@ -121,6 +122,7 @@ func run(ctx context.Context, o options) (err error) {
 	}{
 		{"command", commandStart},
 		{"", onContainerd}, // selects its own stages
+		{"application", deployApplications},
 		{"podman", onPodman},
 		{"stack", wholeStack},
 		{"alternatives", alternatives},
@@ -145,6 +147,7 @@ func run(ctx context.Context, o options) (err error) {
 	hugePages, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled") // a kernel may lack them
 	fmt.Fprintf(os.Stdout, "Transparent huge pages: %s\n", hugePages)
 	r.writeComparison(os.Stdout)
+	r.writeApplications(os.Stdout)
 	r.writeStack(os.Stdout)
 	r.writeAlternatives(os.Stdout)
 	r.writePair(os.Stdout, subjectCrun, subjectNodelet)

@@ -17,6 +17,9 @@ const (
 	subjectTuned      = "nodelet-tuned" // with the changes of nodelet setup --tune
 	subjectPodman     = "podman"
 	subjectPodmanCrun = "podman-crun"
+	// The clusters of the stage application: a control plane with the kubelet, and with nodelet in its place.
+	subjectKubernetes  = "kubernetes"
+	subjectClusterNode = "kubernetes-nodelet"
 	// The node sizes of a scaling measurement.
 	subjectBaseSize = "usual"
 	subjectTenfold  = "tenfold"
@@ -68,6 +71,9 @@ func (r *results) addDuration(m metric, subject string, d time.Duration) {
 func (r *results) writeComparison(w io.Writer) {
 	fmt.Fprintln(w, "| measure | direct | nodelet | kubelet | nodelet / direct | nodelet / kubelet |\n|---|---|---|---|---|---|")
 	for _, m := range r.order {
+		if slices.Contains(applicationMetrics(), m) {
+			continue // they have their own table
+		}
 		v := r.values[m.key]
 		if direct, ours, kubelet := v[subjectRawCRI], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s |\n",

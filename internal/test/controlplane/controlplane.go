@@ -157,6 +157,16 @@ func (c *ControlPlane) Stop() {
 	}
 }
 
+// PIDs returns the process IDs of the running components.
+func (c *ControlPlane) PIDs() (pids []int) {
+	for _, p := range c.processes {
+		if p.running() {
+			pids = append(pids, p.process.Pid)
+		}
+	}
+	return pids
+}
+
 func (c *ControlPlane) run(name string, args ...string) (*process, error) {
 	p, err := start(exec.Command(filepath.Join(c.Tools, name), args...), c.log(name)) //nolint:noctx // Stop kills it
 	if err == nil {
