@@ -359,11 +359,15 @@ fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 		go test "$$dir" -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME); \
 	done
 
+# $(call selects,STAGES) is not empty if RUN matches one of these stages of the benchmark.
+selects = $(shell printf '%s\n' $(1) | grep -E '$(RUN)')
+
 # The kubelet is built from source: conda-forge's is older, and it is slower and larger.
 # The benchmark has no network, so the simulator's modules are downloaded first.
-bench: PACKAGES += $(PODMAN_PACKAGES) $(DOCKER_PACKAGES)
-bench: $(DOCKER_DIR)/usr/sbin/dockerd $(COMPOSE_BINARY)
-bench: deps containerd controlplane build $(CRUN_BINARY) $(PODMAN_DIR)/usr/bin/podman ## compare nodelet with the kubelet, podman and Docker in the stages that match RUN, as root
+bench: PACKAGES += $(if $(call selects,podman stack),$(PODMAN_PACKAGES)) $(if $(call selects,alternatives),$(DOCKER_PACKAGES))
+bench: deps containerd controlplane build $(CRUN_BINARY) ## compare nodelet with the kubelet, Kubernetes, podman and Docker in the stages that match RUN, as root
+	$(if $(call selects,podman stack),$(MAKE) $(PODMAN_DIR)/usr/bin/podman)
+	$(if $(call selects,alternatives),$(MAKE) $(DOCKER_DIR)/usr/sbin/dockerd $(COMPOSE_BINARY))
 	internal/test/conformance/build.sh $(SUITE_DIR) kubelet
 	go list -deps -test ./internal/test/sim > /dev/null
 	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(SUITE_DIR)/kubelet -run '$(RUN)' \
@@ -371,7 +375,7 @@ bench: deps containerd controlplane build $(CRUN_BINARY) $(PODMAN_DIR)/usr/bin/p
 		-crun $(CRUN_BINARY) -podman $(PODMAN_DIR)/usr/bin/podman -baseline '$(BASELINE)' -chart $(BIN)/bench.svg
 
 bench-alone: deps containerd build ## run the stages of bench that match RUN without the kubelet, podman, Docker and crun, as root
-	$(if $(shell grep -E '$(RUN)' <<< cluster),$(MAKE) controlplane)
+	$(if $(call selects,cluster),$(MAKE) controlplane)
 	go list -deps -test ./internal/test/sim > /dev/null
 	go run ./internal/test/bench -nodelet $(BIN)/nodelet -run '$(RUN)' -baseline '$(BASELINE)'
 
