@@ -112,7 +112,8 @@ func (t *Table) run(ctx context.Context, write func(*knftables.Transaction)) (er
 		}
 	}
 	tx, began := t.nft.NewTransaction(), time.Now()
-	if write(tx); tx.NumOperations() == 0 {
+	write(tx)
+	if tx.NumOperations() == 0 {
 		return nil
 	}
 	if err := t.tracker.Run(ctx, t.nft, tx); err != nil {
