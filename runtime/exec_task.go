@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	containersapi "github.com/containerd/containerd/api/services/containers/v1"
 	tasksapi "github.com/containerd/containerd/api/services/tasks/v1"
@@ -61,10 +62,12 @@ func (c *Client) NewProcess(ctx context.Context, id string, command []string, pi
 		wrapError(err, "", "read the spec of container %s", id)
 }
 
-// Run returns when the command has exited and its outputs have ended. If ctx ends first, the command's input ends, and it keeps running.
+// Run returns when the command has exited and its outputs have ended. If ctx ends or an output fails first, Run kills the command,
+// as CRI does. Its input stays open until then, so that it never takes a part of the input for the whole.
 func (p *Process) Run(ctx context.Context, stdin io.Reader, stdout, stderr io.Writer) (exitCode int, err error) {
 	defer func() { err = wrapError(err, "", "run a command in container %s", p.containerID) }()
-	ctx = metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace)
+	outputs, session := errgroup.WithContext(ctx)
+	ctx = metadata.AppendToOutgoingContext(context.WithoutCancel(ctx), "containerd-namespace", criNamespace)
 	id := rand.Text()
 	dir := filepath.Join(p.pipeDir, id)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -75,20 +78,19 @@ func (p *Process) Run(ctx context.Context, stdin io.Reader, stdout, stderr io.Wr
 		ContainerID: p.containerID, ExecID: id, Spec: p.spec,
 		Stdin: filepath.Join(dir, "stdin"), Stdout: filepath.Join(dir, "stdout"), Stderr: filepath.Join(dir, "stderr"),
 	}
-	var outputs errgroup.Group
 	for path, w := range map[string]io.Writer{request.GetStdout(): stdout, request.GetStderr(): stderr} {
-		pipe, err := fifo.OpenFifo(ctx, path, unix.O_RDONLY|unix.O_CREAT|unix.O_NONBLOCK, 0o600)
+		pipe, err := fifo.OpenFifo(session, path, unix.O_RDONLY|unix.O_CREAT|unix.O_NONBLOCK, 0o600)
 		if err != nil {
 			return 0, err
 		}
 		defer pipe.Close() //nolint:errcheck // it was only read
-		context.AfterFunc(ctx, func() { _ = pipe.Close() })
+		context.AfterFunc(session, func() { _ = pipe.Close() })
 		outputs.Go(func() error {
 			_, err := io.Copy(w, pipe)
 			return err
 		})
 	}
-	input, err := fifo.OpenFifo(ctx, request.GetStdin(), unix.O_WRONLY|unix.O_CREAT|unix.O_NONBLOCK, 0o600)
+	input, err := fifo.OpenFifo(session, request.GetStdin(), unix.O_WRONLY|unix.O_CREAT|unix.O_NONBLOCK, 0o600)
 	if err != nil {
 		return 0, err
 	}
@@ -98,22 +100,44 @@ func (p *Process) Run(ctx context.Context, stdin io.Reader, stdout, stderr io.Wr
 	}
 	//nolint:errcheck // the record ends with the container
 	defer p.tasks.DeleteProcess(ctx, &tasksapi.DeleteProcessRequest{ContainerID: p.containerID, ExecID: id})
-	if _, err := p.tasks.Start(ctx, &tasksapi.StartRequest{ContainerID: p.containerID, ExecID: id}); err != nil {
-		return 0, err
-	}
-	// The shim holds the input open too. Once it has let go, the input ends with this end of the pipe, even if the agent is killed.
-	// It must not let go before this end is open, for which an empty write waits.
-	_, _ = input.Write(nil)
-	if _, err := p.tasks.CloseIO(ctx, &tasksapi.CloseIORequest{ContainerID: p.containerID, ExecID: id, Stdin: true}); err != nil {
-		return 0, err
-	}
-	go func() {
-		_, _ = io.Copy(input, stdin) // a command need not read all of its input
-		_ = input.Close()
-	}()
-	exit, err := p.tasks.Wait(ctx, &tasksapi.WaitRequest{ContainerID: p.containerID, ExecID: id})
+	started, err := p.tasks.Start(ctx, &tasksapi.StartRequest{ContainerID: p.containerID, ExecID: id})
 	if err != nil {
 		return 0, err
 	}
+	pid := int(started.GetPid())
+	_ = os.Symlink(p.containerID, filepath.Join(dir, strconv.Itoa(pid))) // only EndProcesses needs it
+	go func() {
+		_, _ = input.Write(nil) // waits until this end is open
+		// The shim holds the input open until CloseIO, even if the agent is killed. A lost connection also ends stdin, after the session.
+		if _, err := io.Copy(input, stdin); err == nil && session.Err() == nil {
+			_ = input.Close()
+			_, _ = p.tasks.CloseIO(ctx, &tasksapi.CloseIORequest{ContainerID: p.containerID, ExecID: id, Stdin: true}) // Wait fails too
+		}
+	}()
+	defer context.AfterFunc(session, func() { killGroup(pid, p.containerID) })()
+	exit, err := p.tasks.Wait(ctx, &tasksapi.WaitRequest{ContainerID: p.containerID, ExecID: id})
+	if err != nil {
+		killGroup(pid, p.containerID)
+		return 0, err
+	}
 	return int(exit.GetExitStatus()), outputs.Wait()
+}
+
+// EndProcesses kills the commands that an earlier agent has left, which would wait forever, and removes their pipes.
+func EndProcesses(pipeDir string) {
+	links, _ := filepath.Glob(filepath.Join(pipeDir, "*", "[0-9]*"))
+	for _, link := range links {
+		pid, _ := strconv.Atoi(filepath.Base(link))
+		if containerID, err := os.Readlink(link); err == nil {
+			killGroup(pid, containerID)
+		}
+	}
+	_ = os.RemoveAll(pipeDir) // pipes only take inodes
+}
+
+// killGroup kills a command that still runs. One signal reaches all stages of its pipeline, so that none sees its input end.
+func killGroup(pid int, containerID string) {
+	if inContainer(pid, containerID) {
+		_ = unix.Kill(-pid, unix.SIGKILL) // it may just have exited
+	}
 }

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -126,20 +128,42 @@ func TestRealExecGetsAllInput(t *testing.T) {
 		countPipes := func() int { found, _ := filepath.Glob(pipes); return len(found) }
 		require.Zero(t, countPipes())
 
-		// If the agent is killed, the command's input ends, the client fails, and the next agent removes the pipes.
-		open, writer, err := os.Pipe()
+		// An interrupted command is killed with its pipeline, and never sees an end of input.
+		running := func(command string) bool { // ps shows a zombie in brackets
+			return strings.Contains(string(n.stdout("exec", "site-0", "--", "ps")), " "+command+"\n")
+		}
+		for cause, interrupt := range map[string]func(*os.Process){
+			"a lost client":    func(p *os.Process) { require.NoError(t, p.Kill()) },
+			"a stopped client": func(p *os.Process) { require.NoError(t, p.Signal(syscall.SIGTERM)) },
+			"a lost agent": func(*os.Process) {
+				n.kill()
+				require.Equal(t, 1, countPipes())
+				n.start()
+				n.awaitReady("site-0")
+			},
+		} {
+			open, writer, err := os.Pipe()
+			require.NoError(t, err)
+			fmt.Fprint(writer, cause)
+			interrupted := command("cat | { cat >/dev/shm/file; echo , ended >>/dev/shm/file; }", open)
+			require.NoError(t, interrupted.Start())
+			n.eventually("the first half arrives", func() bool { return uploaded() == cause })
+			require.True(t, running("cat"))
+			interrupt(interrupted.Process)
+			require.Error(t, interrupted.Wait(), cause)
+			n.eventually(cause+" ends the command", func() bool { return !running("cat") && countPipes() == 0 })
+			require.Equal(t, cause, uploaded())
+			require.NoError(t, errors.Join(writer.Close(), open.Close()))
+		}
+
+		// A command whose reader has left would keep its locks. Its unread input hides the end of the connection.
+		unread := command("yes unread", endless)
+		reader, err := unread.StdoutPipe()
 		require.NoError(t, err)
-		defer func() { _, _ = writer.Close(), open.Close() }()
-		fmt.Fprint(writer, "half")
-		interrupted := command("cat >/dev/shm/file; echo , ended >>/dev/shm/file", open)
-		require.NoError(t, interrupted.Start())
-		n.eventually("the first half arrives", func() bool { return uploaded() == "half" })
-		n.kill()
-		require.Error(t, interrupted.Wait())
-		require.Equal(t, 1, countPipes())
-		n.start()
-		n.awaitReady("site-0")
-		require.Equal(t, "half, ended\n", uploaded())
-		require.Zero(t, countPipes())
+		require.NoError(t, unread.Start())
+		_, err = io.CopyN(io.Discard, reader, dumpBytes)
+		require.NoError(t, errors.Join(err, reader.Close()))
+		require.Error(t, unread.Wait())
+		n.eventually("the command ends", func() bool { return !running("yes unread") && countPipes() == 0 })
 	})
 }

@@ -89,7 +89,10 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	wait := &outputWait{since: time.Now()}
 	options := remotecommand.StreamOptions{Stdout: checkedWriter{wait.pausedBy(s.Stdout), cancel}}
 	query.Set(corev1.ExecStdoutParam, "1")
-	input := &trackedInput{r: s.Stdin, outputClosed: &u.outputClosed, fail: cancel}
+	input := &trackedInput{r: s.Stdin, outputClosed: &u.outputClosed, fail: func(err error) {
+		cancel(err)
+		u.drop()
+	}}
 	if s.Stdin != nil {
 		options.Stdin = input.start()
 		query.Set(corev1.ExecStdinParam, "1")
@@ -138,7 +141,6 @@ func failIfStalled(ctx context.Context, u *upgrader, input *trackedInput, fail c
 	case <-u.outputEnded:
 		if host.Sleep(ctx, statusTimeout) && input.exceedsPipeBuffer() && u.finalStatus.Load() == nil {
 			fail(errUnreadInput)
-			_ = u.socket.Close() // closing the streams would wait behind the input
 		}
 	}
 }

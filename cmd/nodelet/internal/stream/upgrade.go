@@ -67,6 +67,13 @@ func (u *upgrader) ping() {
 	}
 }
 
+// drop closes the socket before any stream. A command would take a closed stream for the end of its input.
+func (u *upgrader) drop() {
+	if u.socket != nil {
+		_ = u.socket.Close()
+	}
+}
+
 // NewConnection implements httpstream.UpgradeRoundTripper.
 func (u *upgrader) NewConnection(resp *http.Response) (httpstream.Connection, error) {
 	if resp.StatusCode != http.StatusSwitchingProtocols {
@@ -85,6 +92,12 @@ type connection struct {
 	httpstream.Connection
 
 	upgrader *upgrader
+}
+
+// Close implements httpstream.Connection.
+func (c connection) Close() error {
+	c.upgrader.drop()
+	return c.Connection.Close()
 }
 
 // CreateStream implements httpstream.Connection.
