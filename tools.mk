@@ -51,7 +51,7 @@ DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 SMOKE_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 redis-tools
 PURPOSE       := the tests
 PACKAGES      := $(SMOKE_PACKAGES) systemd groff-base \
-                 postgresql age curl rsync xz-utils bzip2 zstd bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
+                 postgresql age python3 curl rsync xz-utils bzip2 zstd bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0 \
                  binutils-x86-64-linux-gnu binutils-aarch64-linux-gnu gcc libc6-dev sqlite3 restic socat
 # Installing nginx, HAProxy, the registry or Prometheus would start a server, so their packages are only unpacked.
 SERVERS        := nginx haproxy docker-registry

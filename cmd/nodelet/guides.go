@@ -24,7 +24,7 @@ func guideGroups() []guideGroup {
 			"pods", "workloads", "services", "https", "storage", "databases", "secrets", "container-images", "sidecars", "tutorial",
 			"ingress", "network-policies", "devices",
 		}},
-		{"Release new versions", []string{"applying", "updates", "rollbacks", "rollback-data", "hooks", "helm", "delivery"}},
+		{"Release new versions", []string{"applying", "updates", "rollbacks", "rollback-data", "hooks", "helm", "delivery", "fleet"}},
 		{"Operate a machine", []string{
 			"troubleshooting", "monitoring", "backup", "kubectl", "maintenance", "upgrading", "resources", "security",
 			"configuration", "performance",

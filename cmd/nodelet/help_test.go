@@ -134,7 +134,7 @@ func TestDocumentedTopicsKeepWorking(t *testing.T) {
 	for topic, want := range map[string]string{
 		"alternatives": "Docker Swarm", "application": "shop.yaml", "applying": "--prune", "backup": "Back up a claim", "clusters": "kubeadm",
 		"configuration": "config.yaml", "container-images": "Private registries", "csi": "CSI", "delivery": "From git",
-		"devices": "device plug-in", "embedding": "Go library", "glossary": "good revision", "helm": "helm template",
+		"devices": "device plug-in", "embedding": "Go library", "fleet": "Rings", "glossary": "good revision", "helm": "helm template",
 		"hooks": "helm.sh/hook-weight", "https": "Caddyfile", "ingress": "Ingress", "installation": "nodelet setup",
 		"kubectl": "nodelet kubeconfig", "maintenance": "nodelet drain", "monitoring": "Get a message", "performance": "make bench",
 		"pods": "Manifest files", "resources": "Eviction", "rollback-data": "Data comes first", "rollbacks": "Rollback and retries",

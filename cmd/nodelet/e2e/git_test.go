@@ -137,7 +137,6 @@ func TestHeartbeatSaysWhetherACommitHasWorked(t *testing.T) {
 
 func TestRealRenderAsInTheGuides(t *testing.T) {
 	needs.Isolation(t)
-	needs.Program(t, "age", "age")
 	kubectl := filepath.Join(controlplane.FindForTest(t, repoRoot), "kubectl")
 	t.Parallel()
 	n := startGitNode(t)
@@ -146,12 +145,6 @@ func TestRealRenderAsInTheGuides(t *testing.T) {
 	n.followAsIn("delivery", "kustomize", "kubectl", kubectl)
 	n.awaitCommit(id)
 	n.awaitState("web-0=app:edge web:Available witness-0=app:edge witness:Available", deliveredRelease{})
-
-	id = n.push(`cp overlays/edge/shop.yaml .; age-keygen -o ../age.key
-		echo '{apiVersion: v1, kind: Secret, metadata: {name: token}}' | age -a -r $(age-keygen -y ../age.key) -o secrets.age`)
-	n.followAsIn("secrets", "age -d", "/etc/nodelet", n.dir)
-	n.awaitCommit(id)
-	require.Contains(t, n.output("rollout", "history", "secrets"), "added secret/token")
 }
 
 func TestKilledAgentHasOneWholeCommit(t *testing.T) {

@@ -31,6 +31,7 @@ var guidesTestedElsewhere = map[string]string{
 	"backup":           "TestRealRecipes, TestRealPostgresKeepsEveryRow, TestRealNightlyBackup, TestRealSQLiteBackup and make test-interop",
 	"databases":        "TestInteropPostgresUpgrade and TestRealDatabaseSidecar",
 	"sidecars":         "TestRealCanaryGuide",
+	"fleet":            "TestRealFleetGuide and TestInteropFleetChart",
 	"helm":             "TestInteropPostgreSQLChart",
 	"upgrading":        "make test-vm",
 	"ingress":          "TestInteropTraefikChart",
@@ -221,7 +222,6 @@ func (n *tutorialNode) mustRun(line string) string {
 func TestRealRecipes(t *testing.T) {
 	needs.Isolation(t)
 	t.Parallel()
-	needs.Program(t, "age", "age")
 	tools := controlplane.FindForTest(t, repoRoot)
 	if !inPrivateNetns(t) {
 		return
@@ -230,15 +230,12 @@ func TestRealRecipes(t *testing.T) {
 	delivery := editedFile(t, "../../../docs/delivery.md")
 	page := editedFile(t, "../../../docs/secrets.md") + guideSection(t, editedFile(t, "../../../docs/pods.md"), "Use an env file") +
 		guideSection(t, delivery, "Set one tag in several places")
-	page = strings.NewReplacer("/etc/nodelet/age.key", n.workDir+"/age.key", "$ kubectl", "$ "+filepath.Join(tools, "kubectl")).Replace(page)
+	page = strings.ReplaceAll(page, "$ kubectl", "$ "+filepath.Join(tools, "kubectl"))
 	backup := editedFile(t, "../../../docs/backup.md", "/var/lib/nodelet/claims", filepath.Join(n.dir, "root", "claims"))
 	backup = guideSection(t, backup, "Back up a database every night")
 	certificate, key, err := cert.GenerateSelfSignedCertKey("shop.test", nil, nil)
 	require.NoError(t, err)
-	for name, text := range map[string]string{
-		"tls.crt": string(certificate), "tls.key": string(key),
-		"secrets.yaml": "{apiVersion: v1, kind: Secret, metadata: {name: token}}",
-	} {
+	for name, text := range map[string]string{"tls.crt": string(certificate), "tls.key": string(key)} {
 		require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name), []byte(text), 0o600))
 	}
 	n.writeManifests(page + backup)
