@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -83,7 +84,7 @@ func TestInteropPostgresUpgrade(t *testing.T) {
 	})
 }
 
-// shopBeforeUpgrade starts the shop on PostgreSQL 17, and then puts the StatefulSet of a section into shop.yaml, without applying it.
+// shopBeforeUpgrade starts the shop on PostgreSQL 17, and then puts the StatefulSet that a section names into shop.yaml, without applying it.
 func shopBeforeUpgrade(t *testing.T, flavor testenv.Flavor, heading string) *tutorialNode {
 	t.Helper()
 	c := testenv.ForTest(t, flavor)
@@ -102,7 +103,8 @@ func shopBeforeUpgrade(t *testing.T, flavor testenv.Flavor, heading string) *tut
 	file := filepath.Join(n.workDir, "shop.yaml")
 	objects := strings.Split(editedFile(t, file), "---\n")
 	i := slices.IndexFunc(objects, func(object string) bool { return strings.Contains(object, "kind: StatefulSet") })
-	objects[i] = fencedBlocks(databaseSection(t, heading), "yaml")[0]
+	link := regexp.MustCompile(`testdata/examples/\S+\.yaml`).FindString(databaseSection(t, heading))
+	objects[i] = editedFile(t, filepath.Join(repoRoot, link))
 	writeFiles(t, map[string]string{file: strings.Join(objects, "---\n")})
 	return n
 }

@@ -128,7 +128,7 @@ func TestInteropHTTPSGuide(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"docker.io/library/caddy:2.11": image}))
 		n, page := startReader(t, machine), editedFile(t, "../../../docs/https.md")
-		requireManifestsShown(t, page, filepath.Join(n.examples, "https"))
+		require.Contains(t, editedFile(t, filepath.Join(n.examples, "https", "caddy.yaml")), fencedBlocks(page, "text")[0])
 		n.useIssuer("https://"+pebbleIP+":14000/dir", root)
 		const shop, blog = "Welcome to the shop", "Welcome to the blog"
 		n.apply("sites", site("web", 8080, shop)+"---"+site("blog", 80, blog))

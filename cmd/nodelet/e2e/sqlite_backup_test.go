@@ -79,8 +79,11 @@ func TestRealSQLiteBackup(t *testing.T) {
 	const renameCollation = "pragma writable_schema = on; update sqlite_master set sql = replace(sql, '%s', '%s')"
 	query("create table names (x text collate nocase unique); insert into names values ('a'), ('b'); " +
 		fmt.Sprintf(renameCollation, "nocase", "swedish"))
-	n.writeManifests(backup)
-	n.followAll(backup)
+	copyExample, apply, _ := strings.Cut(backup, "Change the password")
+	n.followAll(copyExample)
+	manifest := filepath.Join(n.workDir, "restic.yaml")
+	writeFiles(t, map[string]string{manifest: editedFile(t, manifest, "/srv/restic", repository)})
+	n.followAll(apply)
 	n.mustRun("nodelet create job --from cronjob/notes-backup --wait")
 	const restic = "export RESTIC_PASSWORD=change-me RESTIC_CACHE_DIR=$PWD/cache\n"
 	require.Contains(t, n.mustRun(restic+"restic -r "+repository+" snapshots"), "2 snapshots", "a second backup of a day keeps the first")
