@@ -47,7 +47,7 @@ func TestRealTutorial(t *testing.T) {
 	})
 }
 
-// The README quotes the openings of two guides, and the tutorial. TestRealGuideExamples and TestRealTutorial run those, so its
+// The README quotes the opening of a guide, and the tutorial. TestRealGuideExamples and TestRealTutorial run those, so its
 // manifest and output are tested too.
 func TestReadmeQuotesTestedSteps(t *testing.T) {
 	read := func(path string) string { return editedFile(t, filepath.Join(repoRoot, path)) }
@@ -58,13 +58,12 @@ func TestReadmeQuotesTestedSteps(t *testing.T) {
 		require.Equal(t, fencedBlocks(rollback, language), fencedBlocks(opening, language))
 	}
 
-	hooks, _, _ := strings.Cut(read("docs/hooks.md"), "\n## ")
 	quoted := strings.Join(fencedBlocks(rest, "console"), "")
 	require.NotEmpty(t, quoted)
-	for _, block := range fencedBlocks(hooks+read("docs/tutorial.md"), "console") {
+	for _, block := range fencedBlocks(read("docs/tutorial.md"), "console") {
 		quoted = strings.TrimPrefix(quoted, block)
 	}
-	require.Empty(t, quoted, "the README may quote only whole blocks of the guide on hooks and of the tutorial, in their order")
+	require.Empty(t, quoted, "the README may quote only whole blocks of the tutorial, in their order")
 }
 
 func fencedBlocks(page, language string) []string {
