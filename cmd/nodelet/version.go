@@ -17,7 +17,7 @@ import (
 )
 
 // release is nodelet's version. packaging/version.sh reads it here, and adds the commit.
-const release = "0.6.0"
+const release = "0.7.0"
 
 // version is set by the build.
 var version = ""
