@@ -62,7 +62,7 @@ func (s *podSync) pullImage(a Action) {
 	container, _ := pod.Find(&s.pod.Spec, a.Container)
 	if a.Early && container.ImagePullPolicy != corev1.PullNever {
 		container = new(*container)
-		container.ImagePullPolicy = corev1.PullIfNotPresent
+		container.ImagePullPolicy = pod.PullEarly
 	}
 	pull := &task{Action: a}
 	pull.run = func(ctx context.Context) (err error) {

@@ -31,9 +31,11 @@ func TestLaterImageIsPulledWhileInitContainerRuns(t *testing.T) {
 		s.send("file", migratingPod("60"))
 		s.advance(59 * time.Second)
 		require.Equal(s, []string{"migrate:1"}, s.pulled(), "the init container's image has the link to itself")
-		s.advance(2*time.Minute + 5*time.Second)
-		require.True(s, s.ready("a"))
+		s.advance(time.Minute + 5*time.Second)
 		require.Equal(s, []string{"migrate:1", "app:1"}, s.pulled(), "the pull outlasts the init container")
+		s.cri.SetImage(fakecri.Image{Ref: "app:1"}) // the second pull has nothing to download
+		s.advance(time.Minute)
+		require.True(s, s.ready("a"))
 	})
 }
 
@@ -61,11 +63,36 @@ func TestTagThatMovesAfterAnEarlyPullStartsItsNewBuild(t *testing.T) {
 			s.send("file", p)
 			s.advance(10 * time.Second)
 			require.Contains(s, s.pulled(), "app:1")
-			s.cri.SetImage(fakecri.Image{Ref: "app:1", ID: newBuild, Present: policy == corev1.PullIfNotPresent})
+			s.cri.SetImage(fakecri.Image{Ref: "app:1", ID: newBuild})
 			s.advance(time.Minute)
 			require.Equal(s, newBuild, s.created(string(s.uid("a")), "main", 0).GetImage().GetImage(), policy)
 		})
 	}
+}
+
+func TestEarlyImageStartsIfTheRegistryHasGone(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		p := migratingPod("60")
+		p.Spec.Containers[0].ImagePullPolicy = corev1.PullIfNotPresent
+		s.send("file", p)
+		s.advance(10 * time.Second)
+		s.cri.SetImage(fakecri.Image{Ref: "app:1", Present: true, PullError: status.Error(codes.Unavailable, "connection refused")})
+		s.advance(55 * time.Second)
+		require.True(s, s.ready("a"))
+		require.Equal(s, 2, s.pulledImages()["app:1"])
+	})
+}
+
+func TestEarlyPullsTakeTurns(t *testing.T) {
+	withAgent(t, fakecri.Options{Images: []fakecri.Image{{Ref: "app:1", PullLatency: time.Minute}}}, fileSource, func(s *testAgent) {
+		p := migratingPod("600")
+		p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", Image: "proxy:1"})
+		s.send("file", p)
+		s.advance(50 * time.Second)
+		require.Equal(s, []string{"migrate:1", "app:1"}, s.pulled())
+		s.advance(20 * time.Second)
+		require.Contains(s, s.pulled(), "proxy:1")
+	})
 }
 
 func TestEarlyPullLeavesAPresentImageAlone(t *testing.T) {

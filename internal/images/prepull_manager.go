@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host"
@@ -17,10 +16,7 @@ import (
 
 func (m *Manager) newPrepuller() *prepuller {
 	return &prepuller{
-		Images: m.prepullImages, Changed: m.Config.Notify(m.prepullListChanged), MayPull: m.mayPrepull,
-		Pull: func(ctx context.Context, image string, firstPull bool) (bool, error) {
-			return m.prepull(ctx, image, (*m.updateImages.Load())[image], firstPull)
-		},
+		Images: m.prepullImages, Changed: m.Config.Notify(m.prepullListChanged), MayPull: m.mayPrepull, Pull: m.prepull,
 		Concurrent:    func(image string) bool { return (*m.updateImages.Load())[image].Pod != nil },
 		OnStateChange: func() { host.Notify(m.statesChanged); m.PrepullsChanged.Notify() },
 		OnPulled: func(image string) {
@@ -50,7 +46,8 @@ func (m *Manager) mayPrepull() bool {
 }
 
 // prepull pulls one image. The pull for a pod's update is queued and reported like the pod's own.
-func (m *Manager) prepull(ctx context.Context, image string, need prereq.PrePullOptions, firstPull bool) (pulled bool, err error) {
+func (m *Manager) prepull(ctx context.Context, image string, firstPull bool) (pulled bool, err error) {
+	need := (*m.updateImages.Load())[image]
 	if need.PullNever {
 		if ref, err := m.runtime.ImageRef(ctx, image); err != nil || ref != "" {
 			return false, err
@@ -95,29 +92,6 @@ func (m *Manager) SetUpdateImages(images map[string]prereq.PrePullOptions) {
 		m.updateImages.Store(&images)
 		m.PrepullsChanged.Notify()
 		host.Notify(m.prepullListChanged)
-	}
-}
-
-// SetEarlyImages sets the images of the workloads that wait for a hook.
-func (m *Manager) SetEarlyImages(images map[string]prereq.PrePullOptions) {
-	if before := m.earlyImages.Swap(&images); before == nil || !sets.KeySet(*before).Equal(sets.KeySet(images)) {
-		host.Notify(m.earlyImagesChanged)
-	}
-}
-
-// pullEarlyImages tries once to download each missing image. It keeps no state, so that a failure cannot delay the workload's own pull.
-func (m *Manager) pullEarlyImages(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-m.earlyImagesChanged:
-		}
-		for image, need := range *m.earlyImages.Load() {
-			if _, err := m.prepull(ctx, image, need, false); err != nil && ctx.Err() == nil {
-				m.Events.Pod(need.Pod, "", corev1.EventTypeWarning, "FailedImagePrepull", fmt.Sprintf("Failed to pre-pull image %q: %v", image, err))
-			}
-		}
 	}
 }
 

@@ -22,7 +22,7 @@ func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Contai
 	image, err := m.pinnedImage(ctx, p, c, pulling)
 	switch {
 	case err != nil || image.Ref != "":
-	case len(volumes) == 0:
+	case len(volumes) == 0, c.ImagePullPolicy == pod.PullEarly:
 		return m.pull(ctx, p, c, pulling)
 	default:
 		image, err = m.pullOnce(ctx, p, c, pulling)

@@ -90,6 +90,9 @@ func PinnedImageOf(p *corev1.Pod, c *corev1.Container) Inputs {
 	return directives.Builds[c.Image]
 }
 
+// PullEarly is the pull policy of an image that is downloaded before it is needed. The runtime treats it as IfNotPresent.
+const PullEarly corev1.PullPolicy = "Early"
+
 // PullPolicyOf returns the pull policy for the next start of a container. Only a scheduled check asks the registry for a
 // followed tag, so a restart neither deploys a build nor needs the registry.
 func PullPolicyOf(p *corev1.Pod, c *corev1.Container) corev1.PullPolicy {

@@ -46,13 +46,7 @@ func RowOf(p *corev1.Pod) Row {
 			r.Why = printable.Sentence(r.Why, sidecar.Describe(p))
 		}
 	}
-	if i := pendingInit(p); i >= 0 { // a later container has a message only if its image cannot be pulled
-		for _, s := range slices.Concat(p.Status.InitContainerStatuses[i+1:], p.Status.ContainerStatuses) {
-			if w := s.State.Waiting; w != nil && w.Reason == "PodInitializing" && w.Message != "" {
-				r.Why = printable.Sentence(s.Name+": "+cmp.Or(diagnosesOf(p)[s.Name].Wait.Why(), w.Message), r.Why)
-			}
-		}
-	}
+	r.Why = printable.Sentence(earlyPullFailure(p), r.Why)
 	if name := diagnosesOf(p)[""].FullVolume; name != "" {
 		r.Why = printable.Sentence(fmt.Sprintf("the memory emptyDir %q is full or nearly so; a new pod gets an empty one", name), r.Why)
 	}
@@ -80,6 +74,17 @@ func statusColumn(p *corev1.Pod) string {
 		}
 	}
 	return cmp.Or(p.Status.Reason, string(p.Status.Phase))
+}
+
+// earlyPullFailure describes a container that waits for an init container, which has a message only if its image cannot be pulled.
+func earlyPullFailure(p *corev1.Pod) string {
+	i := pendingInit(p)
+	for _, s := range slices.Concat(p.Status.InitContainerStatuses[i+1:], p.Status.ContainerStatuses) {
+		if w := s.State.Waiting; i >= 0 && w != nil && w.Reason == "PodInitializing" && w.Message != "" {
+			return s.Name + ": " + cmp.Or(diagnosesOf(p)[s.Name].Wait.Why(), w.Message)
+		}
+	}
+	return ""
 }
 
 // pendingInit returns the index of the init container that the pod waits for, or -1.

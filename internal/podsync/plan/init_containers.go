@@ -64,6 +64,7 @@ func (b *builder) pullLaterImages(current int) {
 			b.setFailed(c.Name, &pod.Failure{Reason: "ContainerCreating", Message: cr.Failure.Message, Cause: cr.Failure.Cause})
 		default:
 			b.addBackground(Action{Op: OpPullImage, Container: c.Name, Image: c.Image, PinnedID: pod.PinnedImageOf(b.Pod, &c).ImageID, Early: true})
+			return // one at a time, so that other pods get a turn
 		}
 	}
 }

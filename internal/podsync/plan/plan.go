@@ -180,9 +180,6 @@ func (a Action) String() string {
 	if a.ResetEmptyDirs {
 		b.WriteString(" with empty volumes")
 	}
-	if a.Early {
-		b.WriteString(" early")
-	}
 	if a.Final {
 		b.WriteString(" after its stop")
 	}
