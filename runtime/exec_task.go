@@ -67,6 +67,7 @@ func (c *Client) NewProcess(ctx context.Context, id string, command []string, pi
 func (p *Process) Run(ctx context.Context, stdin io.Reader, stdout, stderr io.Writer) (exitCode int, err error) {
 	defer func() { err = wrapError(err, "", "run a command in container %s", p.containerID) }()
 	outputs, session := errgroup.WithContext(ctx)
+	//nolint:forbidigo // a started command must be awaited and deleted
 	ctx = metadata.AppendToOutgoingContext(context.WithoutCancel(ctx), "containerd-namespace", criNamespace)
 	id := rand.Text()
 	dir := filepath.Join(p.pipeDir, id)

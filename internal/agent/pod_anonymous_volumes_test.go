@@ -90,11 +90,11 @@ func TestImageVolumeOfAClusterPodStaysAnonymous(t *testing.T) {
 }
 
 // seededImage returns an image that has a file in its VOLUME /db/data.
-func seededImage(t testing.TB, ref, id string) fakecri.Image {
-	t.Helper()
-	files := filepath.Join(t.TempDir(), "image")
-	require.NoError(t, os.Mkdir(files, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(files, "seed"), nil, 0o600))
+func seededImage(tb testing.TB, ref, id string) fakecri.Image {
+	tb.Helper()
+	files := filepath.Join(tb.TempDir(), "image")
+	require.NoError(tb, os.Mkdir(files, 0o700))
+	require.NoError(tb, os.WriteFile(filepath.Join(files, "seed"), nil, 0o600))
 	return fakecri.Image{Ref: ref, ID: id, Present: true, Volumes: map[string]string{"/db/data": files}}
 }
 

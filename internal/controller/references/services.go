@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -99,8 +98,8 @@ type podLabel struct{ namespace, key, value string }
 
 // indexLazily returns a function that builds the index at its first call, because most edits concern no Service.
 func indexLazily(owners []objects.Ref, podsOf func(objects.Ref) []*corev1.Pod) func() podIndex {
-	return sync.OnceValue(func() podIndex {
-		index := podIndex{}
+	index := podIndex{}
+	return func() podIndex {
 		for _, owner := range owners {
 			for _, p := range podsOf(owner) {
 				for key, value := range p.Labels {
@@ -109,8 +108,9 @@ func indexLazily(owners []objects.Ref, podsOf func(objects.Ref) []*corev1.Pod) f
 				}
 			}
 		}
+		owners = nil
 		return index
-	})
+	}
 }
 
 // selected returns the pods of a Service that has a selector. It tests only those with the selector's rarest label.

@@ -155,7 +155,7 @@ func TestRestoreAcceptsOnlyACompleteClaim(t *testing.T) {
 		"gzip -d < $ARCHIVE | head -c 1536 > x; truncate -s 20k x":                           "ends in too many zeros",
 		"gzip -d < $ARCHIVE | head -c 1536 > x; truncate -s 4M x":                            "ends in too many zeros",
 		"cat $ARCHIVE $ARCHIVE > x":                                                          "consists of several archives",
-		"gzip -d < $ARCHIVE > y; cat y y > x":                                                "consists of several archives",
+		"gzip -d < $ARCHIVE > y; cat y ./y > x":                                              "consists of several archives",
 		"mkdir d; touch d/a d/b; tar -C d -cf x .; fallocate -p -o 512 -l 512 x":             "it is damaged",
 		"mkdir -p wp-content/data; touch wp-content/data/a; tar -cf x wp-content/data":       "nor only n/data/ at its top; unpack it",
 		"mkdir -p n/other; touch n/other/a; tar -cf x n/other":                               "nor only n/data/ at its top; unpack it",
