@@ -18,9 +18,6 @@ import (
 // value wins. Digits sort before letters, so a numbered file would lose to unattended-upgrades-logind-maxdelay.conf.
 const LogindDropIn = "zz-nodelet.conf"
 
-// legacyDropIn is the file that nodelet 0.2 and earlier wrote.
-const legacyDropIn = "99-nodelet.conf"
-
 // logind reloads asynchronously, so the new delay is polled.
 const (
 	reloadTries = 25
@@ -31,13 +28,7 @@ var errDelayUnchanged = errors.New("the drop-in had no effect")
 
 // raiseDelay increases logind's delay to the required one. After an error, the watcher still works with the shorter delay.
 func (w *ShutdownWatcher) raiseDelay(ctx context.Context, l *logindConn) error {
-	if l.preparing {
-		return nil
-	}
-	if err := replaceLegacyDropIn(w.o.DropInDir, l.delay); err != nil {
-		klog.ErrorS(err, "Cannot replace the systemd-logind drop-in of an earlier version")
-	}
-	if l.delay >= w.o.Delay {
+	if l.preparing || l.delay >= w.o.Delay {
 		return nil
 	}
 	before := l.delay
@@ -64,18 +55,6 @@ func (w *ShutdownWatcher) raiseDelay(ctx context.Context, l *logindConn) error {
 	}
 	klog.InfoS("Raised systemd-logind's shutdown delay", "before", before, "now", l.delay, "file", path)
 	return nil
-}
-
-// replaceLegacyDropIn keeps the current delay. Renaming the file could override a longer delay that another drop-in sets.
-func replaceLegacyDropIn(dir string, current time.Duration) error {
-	legacy := filepath.Join(dir, legacyDropIn)
-	if _, err := os.Lstat(legacy); errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err := writeDropIn(filepath.Join(dir, LogindDropIn), current); err != nil {
-		return err
-	}
-	return os.Remove(legacy)
 }
 
 func writeDropIn(path string, delay time.Duration) error {

@@ -159,7 +159,7 @@ func TestDelay(t *testing.T) {
 	})
 }
 
-func TestDropInWinsAndReplacesLegacyFile(t *testing.T) {
+func TestDropInWins(t *testing.T) {
 	const vendor, legacy = "unattended-upgrades-logind-maxdelay.conf", "99-nodelet.conf"
 	for name, tt := range map[string]struct {
 		files        map[string]string
@@ -168,8 +168,8 @@ func TestDropInWinsAndReplacesLegacyFile(t *testing.T) {
 	}{
 		"a vendor's file":               {map[string]string{vendor: "30"}, 30 * time.Second, 2 * time.Minute, "120"},
 		"an overridden legacy file":     {map[string]string{vendor: "30", legacy: "120"}, 30 * time.Second, 2 * time.Minute, "120"},
-		"a legacy file in force":        {map[string]string{legacy: "120"}, 2 * time.Minute, 2 * time.Minute, "120"},
-		"a longer delay is not lowered": {map[string]string{"site.conf": "300", legacy: "120"}, 5 * time.Minute, 5 * time.Minute, "300"},
+		"a legacy file in force":        {map[string]string{legacy: "120"}, 2 * time.Minute, 2 * time.Minute, ""},
+		"a longer delay is not lowered": {map[string]string{"site.conf": "300", legacy: "120"}, 5 * time.Minute, 5 * time.Minute, ""},
 		"a later file still wins":       {map[string]string{"zzz.conf": "10"}, 10 * time.Second, 10 * time.Second, "120"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -181,8 +181,11 @@ func TestDropInWinsAndReplacesLegacyFile(t *testing.T) {
 			m := watch(t, l, 2*time.Minute)
 			require.NoError(t, l.PrepareForShutdown(true))
 			require.Equal(t, tt.want, m.next().MaxDelay)
-			require.NoFileExists(t, filepath.Join(l.DropIns(), legacy))
 			text, err := os.ReadFile(filepath.Join(l.DropIns(), systemd.LogindDropIn))
+			if tt.written == "" {
+				require.ErrorIs(t, err, os.ErrNotExist)
+				return
+			}
 			require.NoError(t, err)
 			require.Contains(t, string(text), "InhibitDelayMaxSec="+tt.written+"\n")
 		})
