@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -56,10 +57,7 @@ func (s *execSession) scan(ctx context.Context) {
 		return
 	}
 	if s.initPID == 0 {
-		s.initPID = containerPID(ctx, s.cri, s.containerID)
-	}
-	if s.initPID == 0 {
-		s.initPID = pidNotVisible
+		s.initPID = cmp.Or(containerPID(ctx, s.cri, s.containerID), pidNotVisible)
 	}
 	if s.initPID == pidNotVisible {
 		return

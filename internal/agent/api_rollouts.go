@@ -3,10 +3,12 @@ package agent
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/controller"
@@ -45,12 +47,7 @@ func (a api) waitForLoop(ctx context.Context) error {
 func (a api) syncSources(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	for _, s := range a.Sources {
-		if s.Sync != nil && s.Sync(ctx) != nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(a.Sources, func(s introspection.Source) bool { return s.Sync != nil && s.Sync(ctx) != nil })
 }
 
 func notSyncedError() error {

@@ -89,12 +89,10 @@ func (m *Manager) MayEvict(p *corev1.Pod) bool {
 
 // AllStopped reports whether all of the pods have stopped.
 func (m *Manager) AllStopped(pods []*corev1.Pod) bool {
-	for _, p := range pods {
-		if e := m.Pods.Entries[pod.ScopedKey(p)]; e != nil && !e.isStopped() {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(pods, func(p *corev1.Pod) bool {
+		e := m.Pods.Entries[pod.ScopedKey(p)]
+		return e != nil && !e.isStopped()
+	})
 }
 
 // Eviction returns why a pod was evicted.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -36,17 +37,9 @@ func (p Process) ExecInContainer(
 	ctx context.Context, _, _, _ string, _ []string, stdin io.Reader, stdout, stderr io.WriteCloser, _ bool,
 	_ <-chan remotecommand.TerminalSize, _ time.Duration,
 ) error {
-	code, err := p(ctx, stdin, orDiscard(stdout), orDiscard(stderr))
+	code, err := p(ctx, stdin, cmp.Or[io.Writer](stdout, io.Discard), cmp.Or[io.Writer](stderr, io.Discard)) // nil if not requested
 	if err == nil && code != 0 {
 		return exec.CodeExitError{Err: fmt.Errorf("exit code %d", code), Code: code}
 	}
 	return err
-}
-
-// orDiscard replaces an output that the client has not requested.
-func orDiscard(w io.Writer) io.Writer {
-	if w == nil {
-		return io.Discard
-	}
-	return w
 }

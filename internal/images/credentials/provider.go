@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -155,12 +156,10 @@ func (p *provider) checkExecutable() error {
 }
 
 func (p *provider) matches(repository string) bool {
-	for _, m := range p.config.MatchImages {
-		if ok, err := matching.URLsMatchStr(m, repository); err == nil && ok {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.config.MatchImages, func(pattern string) bool {
+		ok, err := matching.URLsMatchStr(pattern, repository)
+		return err == nil && ok
+	})
 }
 
 // lookup uses the cache, or runs the plugin once for all concurrent callers.

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -51,8 +52,5 @@ func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, exp
 	if errors.Is(ctx.Err(), context.Canceled) { // the pod was deleted, which is no failure to report
 		return "", pod.VolumeError(pod.ClassCancelled, volume, ctx.Err())
 	}
-	if err == nil {
-		err = nfs.ErrNothingMounted
-	}
-	return "", pod.VolumeErrorf(volume, "cannot mount NFS export %.300q: %w", export.Path, err)
+	return "", pod.VolumeErrorf(volume, "cannot mount NFS export %.300q: %w", export.Path, cmp.Or(err, nfs.ErrNothingMounted))
 }

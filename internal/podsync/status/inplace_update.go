@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -32,9 +33,7 @@ func (g *generator) inPlaceUpdatePendingCondition() []corev1.PodCondition {
 		if reason == "" {
 			continue
 		}
-		if c.Reason == "" {
-			c.Reason = reason
-		}
+		c.Reason = cmp.Or(c.Reason, reason)
 		parts = append(parts, message)
 	}
 	if len(parts) == 0 {
