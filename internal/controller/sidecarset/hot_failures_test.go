@@ -261,6 +261,20 @@ func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 	require.NotContains(t, w.events, "p0 SidecarUpgradeFailed")
 }
 
+// After a backward step of the clock, the sandbox's creation time is unknown, and the assignment seems to be in the future.
+func TestHotDeadlinePassesAfterBootWithEarlierClock(t *testing.T) {
+	w := rolledOutNode(t, hotSpec("v1"))
+	w.neverReady["v2"] = true
+	w.edit(hotSpec("v2"))
+	w.decide()
+	w.edit(hotSpec("v3") + "\nupdateStrategy: {type: NotUpdate}")
+	w.runUntilStable()
+	w.now, w.pods["p0"].started = pod.Timestamp{Wall: w.now.Wall.Add(-24 * time.Hour), BootID: "next"}, pod.Timestamp{}
+	w.wait(time.Hour)
+	w.runUntilStable()
+	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
+}
+
 // A report from before an update does not mark the new revision as good.
 func TestStaleReportDoesNotVerifyRevision(t *testing.T) {
 	w := newFakeNode(t, 1, coldSpec("v1", ""))

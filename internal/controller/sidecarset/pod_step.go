@@ -1,6 +1,7 @@
 package sidecarset
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -276,9 +277,8 @@ func (s *podStep) WasReadyFor(readySince pod.Timestamp, wait time.Duration) bool
 // DeadlinePassed reports whether a progress deadline that began at start has passed. A new sandbox, as after a reboot,
 // starts the deadline again, because a stopped pod cannot become ready.
 func (s *podStep) DeadlinePassed(start pod.Timestamp) bool {
-	sandbox := s.pod.SandboxCreated
-	// A start time from an earlier boot always precedes the sandbox, even if the clock has been set back since.
-	if !sandbox.IsZero() && (start.BootID != sandbox.BootID || start.Before(sandbox)) {
+	sandbox := cmp.Or(s.pod.SandboxCreated, s.decider.Now.Add(-s.decider.Now.Boot)) // if that time is unknown, the boot
+	if start.BootID != sandbox.BootID || start.Before(sandbox) {                    // the clock may have been set back since an earlier boot
 		start = sandbox
 	}
 	return s.Elapsed(start, s.options.Deadline)
