@@ -227,6 +227,7 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		return
 	}
 	if kind == pod.KindEphemeral || (kind == pod.KindInit && last.c.SandboxID != a.ID) {
+		w.uncertain = w.uncertain || pod.IsOutdated(k.input.Pod, last.c.ID) // a requested restart ends the back-off, also in a new sandbox
 		return
 	}
 	if last.c.SandboxID != a.ID && (last.code >= 128 || !last.selfExited || last.stopping || last.replaced.knownToAgent(t.w)) { // it exited with its sandbox
