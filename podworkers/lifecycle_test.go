@@ -19,8 +19,10 @@ func TestPodLifecycle(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("web", container("main"), container("side"))
 		p.Spec.InitContainers = []corev1.Container{container("first")}
-		b.crashes["first"] = 0 // exits immediately
 		queue := b.start(p)
+		b.settle() // the later images are pulled meanwhile
+		b.exit(p.UID, "first", 0)
+		b.sendStatus(queue, p)
 		b.settle()
 		require.Equal(b, map[string]string{"first": "exited", "main": "running", "side": "running"}, b.states(p.UID))
 		require.ElementsMatch(b, []string{

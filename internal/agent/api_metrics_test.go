@@ -46,8 +46,8 @@ func TestPodLifecycleMetrics(t *testing.T) {
 		require.Greater(s, afterStart["kubelet_pod_start_duration_seconds_sum"], 70.0)
 		require.InDelta(s, 1, afterStart["kubelet_pod_start_sli_duration_seconds_count"], 0)
 		require.Less(s, afterStart["kubelet_pod_start_sli_duration_seconds_sum"], 5.0, "the SLI excludes the pull and the init container, which overlap")
-		require.InDelta(s, 1, afterStart[`kubelet_image_pull_duration_seconds_count{image_size_in_bytes="500MB-1GB"}`], 0)
-		require.InDelta(s, 40, afterStart[`kubelet_image_pull_duration_seconds_sum{image_size_in_bytes="500MB-1GB"}`], 0)
+		require.InDelta(s, 2, afterStart[`kubelet_image_pull_duration_seconds_count{image_size_in_bytes="500MB-1GB"}`], 0, "early, and for the start")
+		require.InDelta(s, 80, afterStart[`kubelet_image_pull_duration_seconds_sum{image_size_in_bytes="500MB-1GB"}`], 0)
 		require.NotZero(s, afterStart[`kubelet_pod_worker_duration_seconds_count{operation_type="create"}`])
 		require.Zero(s, afterStart[`kubelet_pod_worker_duration_seconds_count{operation_type="sync"}`])
 
