@@ -68,7 +68,7 @@ func TestPodLifecycleMetrics(t *testing.T) {
 			`kubelet_terminated_containers_total{container_type="container",exit_code="3"}`:                   2,
 			`kubelet_started_containers_errors_total{code="CreateContainerError",container_type="container"}`: 1,
 			`kubelet_runtime_operations_total{operation_type="run_podsandbox"}`:                               1,
-			`kubelet_runtime_operations_total{operation_type="pull_image"}`:                                   1,
+			`kubelet_runtime_operations_total{operation_type="pull_image"}`:                                   2,
 			`kubelet_runtime_operations_errors_total{operation_type="create_container"}`:                      1,
 			"kubelet_running_pods": 0, `kubelet_active_pods{static="true"}`: 0, `kubelet_desired_pods{static="true"}`: 0,
 			`kubelet_running_containers{container_state="running"}`: 0,
