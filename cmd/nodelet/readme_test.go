@@ -8,13 +8,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Each headline has the form "nodelet's figure (the kubelet's figure)", and repeats a row of the benchmark.
+// Each headline has the form "nodelet's figure (the peer's figure)", and repeats a row of the benchmark.
 func TestReadmeFiguresAreThoseOfTheBenchmark(t *testing.T) {
 	guide, _ := findGuide("performance")
 	medians := regexp.MustCompile(` \([^)]*\) \|`).ReplaceAllString(guide.Text, " |")
-	headline := regexp.MustCompile(`([\d.]+) (?:ms|MB|% of a core) \((?:the kubelet: )?([\d.]+) (?:ms|MB|%)\)`)
+	headline := regexp.MustCompile(`([\d.]+) (?:m?s|MB|% of a core) \((?:the kubelet: |Kubernetes: )?([\d.]+) (?:m?s|MB|%)\)`)
 	figures := headline.FindAllStringSubmatch(readme(t), -1)
-	rows := []string{"start of a pod, ms", "restart, ms", "100 idle pods, % of a core", "100 pods", "file removed, until stopped, ms"}
+	rows := []string{
+		"typical application, from `apply` until ready, s", "daemons with ten applications, MB",
+		"start of a pod, ms", "restart, ms", "100 idle pods, % of a core", "file removed, until stopped, ms",
+	}
 	require.Len(t, figures, len(rows))
 	for i, row := range rows {
 		own, kubelet := regexp.QuoteMeta(figures[i][1]), regexp.QuoteMeta(figures[i][2])

@@ -69,7 +69,7 @@ func chartSVG(bars []bar) string {
 		width, bottom+32)
 	svg.WriteString("<rect width='100%' height='100%' fill='white'/>\n")
 	text(width/2, 26, "middle",
-		"nodelet relative to the kubelet, or to Kubernetes with its control plane (medians of one run; shorter is better)")
+		"nodelet relative to the kubelet, or to Kubernetes with its control plane (ratios of medians; shorter is better)")
 	for i, b := range bars {
 		y, color := top+rowHeight*i, "#2b6cb0"
 		if math.Round(b.ratio*100) > 100 { // as printed

@@ -45,7 +45,7 @@ func queries() []timedCommand {
 	return []timedCommand{
 		{line: "status"},
 		{line: "status bench/deploy/app-1"},
-		{line: "applications", why: "measures the memory of each container"},
+		{line: "applications", why: "reads each pod's cgroup and all manifests"},
 		{line: "events"},
 		{line: "logs bench/deploy/app-1"},
 		{line: "services"},
