@@ -1,16 +1,20 @@
 package agent
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/podsync/diagnosis"
+	"nodelet.dev/nodelet/internal/test/needs"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -93,6 +97,24 @@ func TestEarlyPullsTakeTurns(t *testing.T) {
 		s.advance(20 * time.Second)
 		require.Contains(s, s.pulled(), "proxy:1")
 	})
+}
+
+// The running init container may need the rest of the disk.
+func TestRealEarlyPullNeedsRoom(t *testing.T) {
+	needs.Isolation(t)
+	disk := t.TempDir()
+	require.NoError(t, unix.Mount("tmpfs", disk, "tmpfs", 0, "size=10m"))
+	t.Cleanup(func() { require.NoError(t, unix.Unmount(disk, 0)) })
+	for usedMiB, pulls := range map[int]int{4: 1, 6: 0} {
+		require.NoError(t, os.WriteFile(filepath.Join(disk, "data"), make([]byte, usedMiB<<20), 0o600))
+		withAgent(t, fakecri.Options{ImageFilesystem: disk}, fileSource, func(s *testAgent) {
+			s.send("file", migratingPod("60"))
+			s.advance(50 * time.Second)
+			require.Equal(s, pulls, s.pulledImages()["app:1"], "with %d MiB used", usedMiB)
+			s.advance(20 * time.Second)
+			require.True(s, s.ready("a"))
+		})
+	}
 }
 
 func TestEarlyPullLeavesAPresentImageAlone(t *testing.T) {
