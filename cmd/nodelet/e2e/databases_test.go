@@ -84,7 +84,7 @@ func TestInteropPostgresUpgrade(t *testing.T) {
 	})
 }
 
-// shopBeforeUpgrade starts the shop on PostgreSQL 17, and then puts the StatefulSet that a section names into shop.yaml, without applying it.
+// shopBeforeUpgrade starts the shop on PostgreSQL 17, and then puts a section's StatefulSet into shop.yaml, without applying it.
 func shopBeforeUpgrade(t *testing.T, flavor testenv.Flavor, heading string) *tutorialNode {
 	t.Helper()
 	c := testenv.ForTest(t, flavor)

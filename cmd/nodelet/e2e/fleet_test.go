@@ -1,10 +1,8 @@
 package e2e
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -30,11 +28,7 @@ func TestRealFleetGuide(t *testing.T) {
 	n.workDir = filepath.Join(dir, "site")
 	page := editedFile(t, "../../../docs/fleet.md", "shop-17", "edge", "/etc/nodelet", dir,
 		"https://git.example.com", dir, "https://fleet.example.com", "http://127.0.0.1:8000")
-	for _, file := range fencedBlocks(page, "yaml") {
-		if name := regexp.MustCompile(`^# (\S+)\n`).FindStringSubmatch(file); name != nil {
-			require.NoError(t, os.WriteFile(filepath.Join(n.workDir, name[1]), []byte(file), 0o600))
-		}
-	}
+	n.writeManifests(page)
 	receiver := exec.Command("python3", "-c", fencedBlocks(page, "python")[0])
 	require.NoError(t, receiver.Start())
 	t.Cleanup(func() { _, _ = receiver.Process.Kill(), receiver.Wait() })

@@ -259,7 +259,7 @@ func (n *tutorialNode) writeManifests(page string) {
 		if strings.Contains(manifest, "kind: NodeletConfiguration") {
 			continue
 		}
-		name := regexp.MustCompile(`^# (\w+\.yaml)\n`).FindStringSubmatch(manifest)
+		name := regexp.MustCompile(`^# ([\w./]+\.yaml)\n`).FindStringSubmatch(manifest)
 		require.NotNil(n.t, name, "a manifest has no name: %s", manifest)
 		require.NoError(n.t, os.WriteFile(filepath.Join(n.workDir, name[1]), []byte(manifest), 0o600))
 	}
