@@ -108,7 +108,7 @@ func indexLazily(owners []objects.Ref, podsOf func(objects.Ref) []*corev1.Pod) f
 				}
 			}
 		}
-		owners = nil
+		owners = nil // later calls have nothing to add
 		return index
 	}
 }

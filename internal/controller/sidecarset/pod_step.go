@@ -278,7 +278,8 @@ func (s *podStep) WasReadyFor(readySince pod.Timestamp, wait time.Duration) bool
 // starts the deadline again, because a stopped pod cannot become ready.
 func (s *podStep) DeadlinePassed(start pod.Timestamp) bool {
 	sandbox := cmp.Or(s.pod.SandboxCreated, s.decider.Now.Add(-s.decider.Now.Boot)) // if that time is unknown, the boot
-	if start.BootID != sandbox.BootID || start.Before(sandbox) {                    // the clock may have been set back since an earlier boot
+	// A start time from an earlier boot always precedes the sandbox, even if the clock has been set back since.
+	if start.BootID != sandbox.BootID || start.Before(sandbox) {
 		start = sandbox
 	}
 	return s.Elapsed(start, s.options.Deadline)

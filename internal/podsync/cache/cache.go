@@ -86,7 +86,7 @@ func (c *Cache) Put(r podsync.Report) (before podsync.Report) {
 	defer c.onUpdate(&r)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before = valueOf(c.reports[r.Pod.UID])
+	before = ptr.Deref(c.reports[r.Pod.UID], podsync.Report{})
 	c.reports[r.Pod.UID] = &r
 	c.countUninspected(before, r)
 	return before
@@ -97,11 +97,7 @@ func (c *Cache) Get(uid types.UID) (podsync.Report, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, ok := c.reports[uid]
-	return valueOf(r), ok
-}
-
-func valueOf(r *podsync.Report) podsync.Report {
-	return ptr.Deref(r, podsync.Report{})
+	return ptr.Deref(r, podsync.Report{}), ok
 }
 
 // Has reports whether a pod has a worker.
@@ -158,7 +154,7 @@ func (c *Cache) Forget(uid types.UID) {
 	defer c.Changed.Notify()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.countUninspected(valueOf(c.reports[uid]), podsync.Report{})
+	c.countUninspected(ptr.Deref(c.reports[uid], podsync.Report{}), podsync.Report{})
 	delete(c.reports, uid)
 	delete(c.descriptions, uid)
 }

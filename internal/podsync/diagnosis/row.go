@@ -79,8 +79,11 @@ func statusColumn(p *corev1.Pod) string {
 // earlyPullFailure describes a container that waits for an init container, which has a message only if its image cannot be pulled.
 func earlyPullFailure(p *corev1.Pod) string {
 	i := pendingInit(p)
+	if i < 0 {
+		return ""
+	}
 	for _, s := range slices.Concat(p.Status.InitContainerStatuses[i+1:], p.Status.ContainerStatuses) {
-		if w := s.State.Waiting; i >= 0 && w != nil && w.Reason == "PodInitializing" && w.Message != "" {
+		if w := s.State.Waiting; w != nil && w.Reason == "PodInitializing" && w.Message != "" {
 			return s.Name + ": " + cmp.Or(diagnosesOf(p)[s.Name].Wait.Why(), w.Message)
 		}
 	}
