@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/knftables"
 
 	"nodelet.dev/nodelet/internal/network/policies"
@@ -34,7 +35,7 @@ type ruleset struct {
 
 type addressSet struct {
 	kind     string
-	elements []string
+	elements sets.Set[string]
 }
 
 // family is the name of an IP version in rules.
@@ -57,7 +58,7 @@ func (r *ruleset) chains() map[string][]string {
 
 // writeRules adds the steps that replace all rules, and the sets that the table has. The chains stay, because a packet can miss both the
 // old and the new version of a base chain that is created again.
-func writeRules(tx *knftables.Transaction, chains map[string][]string, sets map[string]addressSet, oldSets []string) {
+func writeRules(tx *knftables.Transaction, chains map[string][]string, newSets map[string]addressSet, oldSets []string) {
 	tx.Add(&knftables.Table{Comment: new("NetworkPolicies of pods, written by nodelet")})
 	tx.Add(&knftables.Chain{
 		Name: chainForward, Type: new(knftables.FilterType), Hook: new(knftables.ForwardHook), Priority: new(knftables.FilterPriority),
@@ -68,7 +69,7 @@ func writeRules(tx *knftables.Transaction, chains map[string][]string, sets map[
 	for _, name := range oldSets {
 		tx.Delete(&knftables.Set{Name: name})
 	}
-	for name, set := range sets {
+	for name, set := range newSets {
 		tx.Add(&knftables.Set{Name: name, Type: set.kind})
 	}
 	for chain, rules := range chains {
@@ -78,14 +79,14 @@ func writeRules(tx *knftables.Transaction, chains map[string][]string, sets map[
 	}
 }
 
-// writeElements adds the steps that fill the sets that differ from their old versions.
-func writeElements(tx *knftables.Transaction, sets, old map[string]addressSet) {
-	for name, set := range sets {
-		if !slices.Equal(set.elements, old[name].elements) {
-			tx.Flush(&knftables.Set{Name: name})
-			for _, element := range set.elements {
-				tx.Add(&knftables.Element{Set: name, Key: []string{element}})
-			}
+// writeElements adds the steps that turn the old sets into the new ones. It flushes no set, because nft is slow to exit after a deletion.
+func writeElements(tx *knftables.Transaction, wanted, old map[string]addressSet) {
+	for name, set := range wanted {
+		for element := range set.elements.Difference(old[name].elements) {
+			tx.Add(&knftables.Element{Set: name, Key: []string{element}})
+		}
+		for element := range old[name].elements.Difference(set.elements) {
+			tx.Delete(&knftables.Element{Set: name, Key: []string{element}})
 		}
 	}
 }
@@ -93,7 +94,7 @@ func writeElements(tx *knftables.Transaction, sets, old map[string]addressSet) {
 // nameSet returns the reference to a set with elements of some fields.
 func (r *ruleset) nameSet(f family, name string, fields int, elements []string) string {
 	name, kind := string(f)+"-"+name, map[family]string{ipv4: "ipv4_addr", ipv6: "ipv6_addr"}[f]
-	r.sets[name] = addressSet{strings.Join(slices.Repeat([]string{kind}, fields), " . "), elements}
+	r.sets[name] = addressSet{strings.Join(slices.Repeat([]string{kind}, fields), " . "), sets.New(elements...)}
 	return "@" + name
 }
 
