@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/cli"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/client"
@@ -39,10 +40,18 @@ Without the agent, the list has no releases, pods or memory, and UPDATED is the 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var files []manifests.Application
 		readOnly := manifestFlags{dryRun: true}
-		if err := readOnly.withDir(cmd, func(dir *manifests.Dir) error { files = dir.Applications(); return nil }); err != nil {
+		var parser errgroup.Group // works while the agent answers
+		parser.Go(func() error {
+			return readOnly.withDir(cmd, func(dir *manifests.Dir) error { files = dir.Applications(); return nil })
+		})
+		agent, agentErr := readAgent(cmd)
+		if err := parser.Wait(); err != nil {
 			return err
 		}
-		list := overview.Applications(files, readAgent(cmd))
+		if agentErr != nil && !client.IsUnavailable(agentErr) {
+			cli.PrintWarnings(cmd, "the list has no releases, pods or memory: "+agentErr.Error())
+		}
+		list := overview.Applications(files, agent)
 		list = slices.DeleteFunc(list, func(app overview.Application) bool {
 			return filter.Namespace != "" && !slices.Contains(app.Namespaces, filter.Namespace)
 		})
@@ -54,8 +63,8 @@ Without the agent, the list has no releases, pods or memory, and UPDATED is the 
 	return cmd
 }
 
-// readAgent returns what the agent knows about the applications. It returns nil if the agent does not answer.
-func readAgent(cmd *cobra.Command) *overview.Agent {
+// readAgent returns what the agent knows about the applications.
+func readAgent(cmd *cobra.Command) (*overview.Agent, error) {
 	ctx, c := cmd.Context(), cli.ClientFor(cmd)
 	var agent overview.Agent
 	histories, err := c.Releases(ctx) // first, because it makes the agent read a manifest that was just written
@@ -66,14 +75,11 @@ func readAgent(cmd *cobra.Command) *overview.Agent {
 		agent.Pods, err = c.Pods(ctx)
 	}
 	if err != nil {
-		if !client.IsUnavailable(err) {
-			cli.PrintWarnings(cmd, "the list has no releases, pods or memory: "+err.Error())
-		}
-		return nil
+		return nil, err
 	}
 	agent.Histories = histories.Items
 	agent.Usage, _ = c.Usage(ctx, agentapi.UsageOptions{}) // without the runtime, the memory is unknown
-	return &agent
+	return &agent, nil
 }
 
 // printApplications prints a line for each application. Scripts may read its first three columns and its last column.
