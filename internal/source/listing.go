@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/filetree"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -116,25 +117,13 @@ func (l *listing) add(path string, info fs.FileInfo, err error) {
 	case err != nil:
 		l.files[path] = listedFile{err: fmt.Errorf("cannot stat %s: %w", path, err)}
 	case !info.Mode().IsRegular():
-		l.files[path] = listedFile{err: fmt.Errorf("cannot read %s: it is not a regular file but %s", path, describeFileType(info.Mode()))}
+		l.files[path] = listedFile{err: fmt.Errorf("cannot read %s: it is not a regular file but %s", path, filetree.DescribeType(info.Mode()))}
 	case info.Size() > bytesMax:
 		l.files[path] = listedFile{err: fmt.Errorf("cannot read %s: it is larger than %d MiB; put its objects into several files",
 			path, bytesMax>>20)}
 	default:
 		l.files[path] = listedFile{fingerprint: host.NewFileStamp(info)}
 	}
-}
-
-func describeFileType(mode fs.FileMode) string {
-	switch {
-	case mode&fs.ModeNamedPipe != 0:
-		return "a pipe"
-	case mode&fs.ModeSocket != 0:
-		return "a socket"
-	case mode&fs.ModeDevice != 0:
-		return "a device"
-	}
-	return "a special file"
 }
 
 // renamedManifest matches a name with a suffix after its manifest extension, such as web.yaml.2024.
