@@ -5,6 +5,9 @@
 //   - registration maintains the Node and its Lease.
 //   - certificates bootstraps and rotates the node's certificates.
 //
+// A Ready node stays Ready while the runtime is away for up to 30 seconds, and while the agent restarts. As with the kubelet, an
+// object gets 25 writes of warnings and then one every five minutes, and as many of normal events.
+//
 // # Mirror pods
 //
 // The mirror's name is the one in CNI arguments, CRI labels and the pod-resources API. A pod that already runs under its

@@ -131,7 +131,6 @@ func TestRealDatabaseSidecar(t *testing.T) {
 		return
 	}
 	n, section := readerNode(t), databaseSection(t, "Roll back an application with its database")
-	n.writeManifests(section)
 	n.followAll(section)
 	require.Len(t, n.claimDirs("data-wiki-0.failed-*/uploads"), 1)
 	require.Empty(t, n.claimDirs("data-wiki-0.failed-*/uploads/*"), "the migration has run: it deletes the uploads after the table")
