@@ -52,7 +52,9 @@ func (s *Set) MatchesDNS(selector Selector) bool { return s.Matches(selector, dn
 func (s *Set) matcherOf(namespace string, peer networkingv1.NetworkPolicyPeer) func(*corev1.Pod) bool {
 	podSelector, namespaceSelector := selectorOf(peer.PodSelector), selectorOf(peer.NamespaceSelector)
 	return func(p *corev1.Pod) bool {
-		mayBePeer := peer.NamespaceSelector != nil || p.Namespace == namespace
-		return mayBePeer && podSelector.Matches(labelsOf(p)) && namespaceSelector.Matches(s.namespaceLabels(p.Namespace))
+		if peer.NamespaceSelector == nil {
+			return p.Namespace == namespace && podSelector.Matches(labelsOf(p))
+		}
+		return podSelector.Matches(labelsOf(p)) && namespaceSelector.Matches(s.namespaceLabels(p.Namespace))
 	}
 }
