@@ -5,8 +5,7 @@
 //   - registration maintains the Node and its Lease.
 //   - certificates bootstraps and rotates the node's certificates.
 //
-// A Ready node stays Ready while the runtime is away for up to 30 seconds, and while the agent restarts. As with the kubelet, an
-// object gets 25 writes of warnings and then one every five minutes, and as many of normal events.
+// A Ready node stays Ready while the runtime is away for up to 30 seconds, and while the agent restarts.
 //
 // # Mirror pods
 //
