@@ -151,6 +151,16 @@ func TestErrorsOmitSecretValues(t *testing.T) {
 	}
 }
 
+// A typo can make a value part of its key.
+func TestErrorsOmitInvalidSecretKeys(t *testing.T) {
+	for _, key := range []string{"TOKEN:Hunter2", "TOKEN=Hunter2", "TOKEN Hunter2", strings.Repeat("Hunter2", 40)} {
+		errs := ValidateObject(DefaultObject(&corev1.Secret{Name: "s", StringData: map[string]string{key: ""}}))
+		require.Len(t, errs, 1)
+		require.Contains(t, errs[0].Error(), "data: Invalid value: ")
+		require.NotContains(t, errs[0].Error(), "unter2")
+	}
+}
+
 // Nested aliases cannot exhaust memory.
 func TestAliasExpansionIsBounded(t *testing.T) {
 	billionLaughs := func(line string) string {
