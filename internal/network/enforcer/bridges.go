@@ -12,7 +12,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
-	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/pod"
@@ -109,13 +108,4 @@ func setFiltering(bridge string, on bool) error {
 		return fmt.Errorf("cannot switch the packet filter of the bridge %s: %w", bridge, err)
 	}
 	return nil
-}
-
-// stopFiltering is for a node without policies, where a failure only costs time.
-func stopFiltering(bridges []string) {
-	for _, name := range bridges {
-		if err := setFiltering(name, false); err != nil {
-			klog.ErrorS(err, "Cannot stop filtering a bridge")
-		}
-	}
 }

@@ -79,7 +79,11 @@ func (t *Table) Remove(ctx context.Context, endpoints []policies.Endpoint) error
 		return nil
 	}
 	bridges, _ := findBridges(endpoints) // those that an earlier agent has switched on
-	stopFiltering(slices.Concat(bridges, t.bridges))
+	for _, name := range slices.Concat(bridges, t.bridges) {
+		if err := setFiltering(name, false); err != nil { // without policies, that only costs time
+			klog.ErrorS(err, "Cannot stop filtering a bridge")
+		}
+	}
 	t.bridges, t.chains = nil, nil
 	return t.run(ctx, func(tx *knftables.Transaction) { tx.Delete(&knftables.Table{}) })
 }
