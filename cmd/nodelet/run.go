@@ -66,7 +66,7 @@ func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(ro
 	}
 	defer flush()
 	for _, notice := range cli.ConfigWarnings(&l) {
-		klog.InfoS("Ignoring part of the configuration", "reason", notice)
+		klog.InfoS("The configuration has a warning", "reason", notice)
 	}
 	if os.Geteuid() != 0 {
 		return errors.New("cannot run pods: nodelet run needs root; run with sudo")

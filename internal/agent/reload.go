@@ -32,7 +32,7 @@ type reloader struct {
 // need a restart. An invalid configuration changes nothing. The sources are polled immediately in either case.
 func (r *reloader) Reload(l config.Loaded, err error) {
 	for _, warning := range l.Warnings {
-		klog.InfoS("Ignoring part of the configuration", "reason", warning)
+		klog.InfoS("The configuration has a warning", "reason", warning)
 	}
 	if err == nil {
 		err = r.applyLive(l.Config)
