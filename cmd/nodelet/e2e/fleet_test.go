@@ -42,6 +42,8 @@ func TestRealFleetGuide(t *testing.T) {
 	n.followAll(setting)
 	n.followAll(guideSection(t, page, "Rings"))
 	n.reload() // in place of a minute's wait
+	require.NotContains(t, n.mustRun("git ls-remote origin"), "stable", "only the promotion reaches the second ring")
+	n.mustRun(`busybox wget -qO- --post-data '{"node": "a-0.6.0", "problems": []}' http://127.0.0.1:8000`) // without an inventory
 	n.followAll(guideSection(t, page, "See what each machine runs"))
 	require.Contains(t, n.mustRun("nodelet status web-0"), "nginx:1.28")
 	require.Equal(t, n.mustRun("git rev-parse HEAD"), n.mustRun("git -C ../site.git rev-parse stable"))
@@ -59,7 +61,8 @@ func TestInteropFleetChart(t *testing.T) {
 		printf 'apiVersion: v1\nkind: Secret\nmetadata: {name: "{{ .Values.city }}"}\nstringData: {password: "{{ .Values.password | default (randAlphaNum 20) }}"}' >chart/templates/secret.yaml
 		echo 'city: leeds' >machines/edge.yaml
 		echo 'password: fixed-password' | age -a -r $(age-keygen -y ../age.key) -o values.age`)
-	n.followAsIn("fleet", "helm template", "helm", helm, "/etc/nodelet", n.dir, "ref: canary", "interval: 1s")
+	n.followAsIn("fleet", "helm template", "helm", helm, "/etc/nodelet", n.dir, "ref: canary", "interval: 1s",
+		"https://fleet.example.com", "http://127.0.0.1:8000")
 	n.awaitCommit(id)
 	require.Contains(t, n.output("rollout", "history", "shop"), "secret/leeds")
 	n.awaitCommit(n.push("touch README"))
