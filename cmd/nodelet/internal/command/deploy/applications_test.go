@@ -21,7 +21,8 @@ func TestApplicationsRequestsNoCPURates(t *testing.T) {
 	cmd := applicationsCommand()
 	cmd.SetContext(t.Context())
 	require.NoError(t, cmd.ParseFlags([]string{"--run-dir", dir}))
-	require.NotNil(t, readAgent(cmd))
+	_, err := readAgent(cmd)
+	require.NoError(t, err)
 	require.Len(t, queries, 1)
 	require.Equal(t, "rates=false&disk=false", <-queries)
 }
