@@ -21,8 +21,9 @@ func TestApplicationsRequestsNoCPURates(t *testing.T) {
 	cmd := applicationsCommand()
 	cmd.SetContext(t.Context())
 	require.NoError(t, cmd.ParseFlags([]string{"--run-dir", dir}))
-	_, err := readAgent(cmd)
+	agent, err := readAgent(cmd)
 	require.NoError(t, err)
+	require.NotNil(t, agent)
 	require.Len(t, queries, 1)
 	require.Equal(t, "rates=false&disk=false", <-queries)
 }
