@@ -466,7 +466,7 @@
 
 - name: data-checks/answer-not-noticed
   file: internal/podmanager/instance_report.go
-  old: ' || checkAdvanced(old.Record, latest.Record)'
+  old: ' || recordAdvanced(old.Record, latest.Record)'
   new: ''
   test: TestDataCheckCases
 
