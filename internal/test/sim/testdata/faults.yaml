@@ -485,7 +485,7 @@
 - name: workload/rollout-ignores-closed-port
   file: internal/controller/workload/listeners.go
   old: 'case rep.Listening.IsPending():'
-  new: 'case rep.Listening.State == pod.PortsUnchecked:'
+  new: 'case rep.Listening.State == apps.PortsUnchecked:'
   test: TestUpdates
 
 - name: claim-copy/ready-before-save
