@@ -22,6 +22,7 @@ func TestDataRollbacks(t *testing.T) {
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).failAfterRestore))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).revertDuringCrash))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).raceWithRevert))
+	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).repairBeforeRevert))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).retryWithoutRestore))
 	// A Job arrives between the old pod's stop and the copy. The planted fault claim-copy/job-starts-before-copy needs such a run.
 	runSeed(t, t.Name(), 5, withDataRound(t, (*dataRollbacks).releaseDuringJobs))
@@ -227,7 +228,7 @@ func (d *dataRollbacks) repairBeforeRevert() {
 	w := d.w
 	d.publish(d.r.newBuild(qualityUnready))
 	w.run(w.now + time.Minute)
-	d.repair()
+	d.editWhileStopped(func() {}) // a restore would end the copy too, and so hide whether the stop does
 	w.run(w.now + time.Minute)
 	d.revert()
 	w.run(w.now + 2*time.Minute)

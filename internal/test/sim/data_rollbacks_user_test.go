@@ -64,8 +64,11 @@ func (d *dataRollbacks) runJob() {
 	}
 }
 
-// repair stops the pod, edits the data by hand, and starts the pod again.
-func (d *dataRollbacks) repair() {
+// repair edits the data by hand, and also asks for the restore of the claim.
+func (d *dataRollbacks) repair() { d.editWhileStopped(d.askToRestore) }
+
+// editWhileStopped stops the pod, edits the data by hand, and starts the pod again. It calls meanwhile until the pod has stopped.
+func (d *dataRollbacks) editWhileStopped(meanwhile func()) {
 	w, key := d.w, defaultKey(dataPod)
 	record := podmanager.Stopped{Since: w.wall(), Cluster: new(false)}
 	canStop := w.agent != nil && !d.stopped && w.agent.manager.Find(key).Desired != nil
@@ -85,7 +88,7 @@ func (d *dataRollbacks) repair() {
 	}
 	d.retry(func() bool {
 		isStopped := w.disk.entries[podmanager.ReasonStopped][key.String()] != nil // a lost state file resumes the pod
-		d.askToRestore()
+		meanwhile()
 		if isStopped && d.claim.mountedBy() != nil {
 			return false
 		}
