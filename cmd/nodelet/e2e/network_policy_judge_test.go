@@ -20,6 +20,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 
+	"nodelet.dev/nodelet/internal/controller/references"
 	"nodelet.dev/nodelet/internal/network/policies"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/test/echo"
@@ -202,6 +203,7 @@ func (l *policyLab) splitByDirection(list []policies.Policy) string {
 				APIVersion: "networking.k8s.io/v1", Kind: "NetworkPolicy", Namespace: p.Key.Namespace, Name: fmt.Sprint(p.Key.Name, "-", i), Spec: p.Spec,
 			}
 			half.Spec.PolicyTypes = []networkingv1.PolicyType{direction}
+			half.Annotations = map[string]string{references.AllowAnnotation: "true"}
 			text, err := json.Marshal(half)
 			require.NoError(l.t, err)
 			documents = append(documents, "---\n"+string(text)+"\n")
@@ -250,9 +252,12 @@ func (l *policyLab) randomPolicies(r *rand.Rand) string {
 	rules := func(field string) string {
 		return upTo(2, func() string { return "{" + field + ": " + upTo(2, peer) + ", ports: " + upTo(2, port) + "}" })
 	}
+	// Without the annotation, an edit after which a selector matches nothing is rejected as a typo.
+	const intended = "annotations: {" + references.AllowAnnotation + `: "true"}`
 	var text strings.Builder
 	for i := range 1 + r.IntN(4) {
-		fmt.Fprintf(&text, "---\n{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: n%d, namespace: %s},\n", i, one("red", "blue"))
+		fmt.Fprintf(&text, "---\n{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: n%d, namespace: %s, %s},\n",
+			i, one("red", "blue"), intended)
 		fmt.Fprintf(&text, "  spec: {%s, policyTypes: [%s],\n    ingress: %s,\n    egress: %s}}\n",
 			pods(), one("", "Ingress", "Egress", "Ingress, Egress"), rules("from"), rules("to"))
 	}
