@@ -81,7 +81,7 @@ func (m *changeModel) claimOf(podName string) string {
 // changesIn returns the changes that a place has now. A restore takes changes away.
 func (m *changeModel) changesIn(place string) []*write {
 	if m.w.claim != nil && place != outsideDatabase {
-		onlyReads := func(x *write) bool { return m.readingBuilds[x.build()] }
+		onlyReads := func(x *write) bool { return x.c != nil && m.readingBuilds[x.c.build()] } // in a Job too
 		return slices.DeleteFunc(slices.Clone(m.w.claim.dir.writes), onlyReads)
 	}
 	return m.changes[place]
