@@ -123,6 +123,12 @@ func (d *dataRollbacks) releaseDuringJobs() {
 	}
 }
 
+// runJobBeforeCopy also starts a Job between the stop of the old pod and the copy.
+func (d *dataRollbacks) runJobBeforeCopy() {
+	d.claim.faults.atEvent = map[string]func(){"Replacing": d.runJob}
+	d.releaseDuringJobs()
+}
+
 // releaseWithoutRoom checks that a release whose copy has no room fails without a start and without a retry. Once there is room, a
 // restart tries the release again.
 func (d *dataRollbacks) releaseWithoutRoom() {

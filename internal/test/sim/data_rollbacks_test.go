@@ -24,8 +24,7 @@ func TestDataRollbacks(t *testing.T) {
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).raceWithRevert))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).repairBeforeRevert))
 	runSeed(t, t.Name(), 1, withDataRound(t, (*dataRollbacks).retryWithoutRestore))
-	// A Job arrives between the old pod's stop and the copy. The planted fault claim-copy/job-starts-before-copy needs such a run.
-	runSeed(t, t.Name(), 5, withDataRound(t, (*dataRollbacks).releaseDuringJobs))
+	runSeed(t, t.Name(), 5, withDataRound(t, (*dataRollbacks).runJobBeforeCopy))
 }
 
 func withDataRollbacks(t *testing.T) func(*simulation, uint64) {
