@@ -168,6 +168,7 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		BlockReason:   s.blockReason(name, instance, now),
 		Terminated:    instance.Terminated() || instance.Report.Record.Stop != nil,
 		StoppedByUser: instance.IsStoppedByUser(),
+		ReadySince:    instance.ReadySince(),
 		Created:       instance.Pod.CreationTimestamp.Time,
 	}
 	owner, _ := apps.OwnerOf(instance.Desired)
@@ -187,9 +188,7 @@ func (s *sidecars) podState(name string, instance *podmanager.Instance, now pod.
 		out.OthersOnTrial = s.othersOnTrial(name, instance)
 		out.Describe = func(container string) revision.Container { return s.describeSidecar(instance, container) }
 	}
-	out.Observe(sidecarset.PodView{
-		Report: s.containerReport(instance), ConfigHash: s.node.ConfigHash, Now: now, ReadySince: instance.ReadySince().Wall,
-	})
+	out.Observe(sidecarset.PodView{Report: s.containerReport(instance), ConfigHash: s.node.ConfigHash, Now: now})
 	return out
 }
 

@@ -65,6 +65,21 @@ func TestColdUpgradeRecoversWithFixedImage(t *testing.T) {
 	}
 }
 
+// A quick restart does not change the Ready condition, whose time is in the future after a backward step of the clock.
+func TestUpdateAfterClockIsSetBack(t *testing.T) {
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
+	w.runUntilStable()
+	w.stabilizationPeriod = 3 * time.Second
+	w.wait(time.Minute)
+	w.now.Wall = w.now.Wall.Add(-time.Hour)
+	w.edit(coldSpec("v2", ""))
+	w.runUntilStable()
+	require.Equal(t, "2/1/1/0 p0:Updating p1:Old", w.formatStatus())
+	w.wait(w.stabilizationPeriod)
+	w.runUntilStable()
+	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus())
+}
+
 // TestColdStrategies covers paused, selector, partition and NotUpdate.
 func TestColdStrategies(t *testing.T) {
 	w := newFakeNode(t, 4, coldSpec("v1", ""))

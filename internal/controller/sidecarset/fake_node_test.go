@@ -225,6 +225,7 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 	m := sidecarset.PodState{
 		InspectedAt: w.now, Suspended: p.suspended,
 		Pod: p.declared, StatusCurrent: true, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
+		ReadySince: p.started,
 		Containers: map[string]hotupgrade.ContainerState{}, ConfigHashes: pod.ConfigHashes{"mesh": p.configHash},
 	}
 	if inj, ok := p.sidecars[setName]; ok {

@@ -182,14 +182,13 @@ func (d *decider) podToJudge(p *PodState) revision.Pod {
 	for name, hash := range p.ConfigHashes {
 		out.HasDesiredValues = out.HasDesiredValues && p.Containers[injection.ServingName(inj, name)].ConfigHash == hash
 	}
-	readySince := p.Since
-	for _, c := range out.Containers {
-		readySince = pod.Latest(readySince, c.RunningSince) // a quick restart may never show in the Ready condition
-	}
 	if p.StatusCurrent && p.Ready && !hotupgrade.InProgress(inj) && d.runsCurrentSpec(p, inj) {
-		out.ReadySince = pod.FromWallTime(readySince, d.Now)
-		if readySince.After(d.Now.Wall.Add(pod.MinClockStep)) { // the clock was set back, so count the pod as ready for long enough
-			out.MinReady = 0
+		out.ReadySince = p.ReadySince
+		// A quick restart may never show in the Ready condition. A start in the future predates a backward clock step, and is ignored.
+		for _, c := range out.Containers {
+			if age := d.Now.Wall.Sub(c.RunningSince); age >= -pod.MinClockStep && age < out.ReadySince.Since(d.Now) {
+				out.ReadySince = pod.FromWallTime(c.RunningSince, d.Now)
+			}
 		}
 	}
 	return out

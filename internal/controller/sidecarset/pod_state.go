@@ -62,6 +62,8 @@ type PodState struct {
 	// SandboxCreated is when the pod last started, and LastStart when its last container did.
 	SandboxCreated pod.Timestamp
 	LastStart      time.Time
+	// ReadySince is zero for a pod that is not ready. Unlike Since, it stays valid when the wall clock is stepped.
+	ReadySince pod.Timestamp
 	// Phase is the phase in the pod's status.
 	// Ready is the value of the pod's Ready condition, but false while that rests on an early pass of a probe.
 	// Since is when that condition last changed.

@@ -3,7 +3,6 @@ package sidecarset
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -18,8 +17,6 @@ type PodView struct {
 	*containerstate.Report
 	ConfigHash pod.ConfigHashFunc
 	Now        pod.Timestamp
-	// ReadySince is zero for a pod that is not ready. Unlike the time of the Ready condition, it is not cut to whole seconds.
-	ReadySince time.Time
 }
 
 // Observe fills in the observed state of the pod.
@@ -39,7 +36,7 @@ func (p *PodState) Observe(view PodView) {
 	for _, cond := range view.Status.Conditions {
 		if cond.Type == corev1.PodReady {
 			p.Ready = cond.Status == corev1.ConditionTrue && !view.Record.PassedEarly(view.Pod)
-			p.Since = pod.Latest(cond.LastTransitionTime.Time, view.ReadySince)
+			p.Since = pod.Latest(cond.LastTransitionTime.Time, p.ReadySince.Wall)
 		}
 	}
 	for _, list := range [][]corev1.ContainerStatus{view.Status.InitContainerStatuses, view.Status.ContainerStatuses} {
