@@ -377,6 +377,15 @@ func TestHookOfAFollowedBuildIsAChange(t *testing.T) {
 	})
 }
 
+// startOnSameClaim adds the workload other, a copy of web with the given image, and waits for its start.
+func (f *checkFixture) startOnSameClaim(image string) {
+	other := f.web.DeepCopy()
+	other.Name, other.Spec.Template.Spec.Containers[0].Image = "other", image
+	other.Spec.Template.Labels = map[string]string{"app": "other"}
+	f.set.Workloads = append(f.set.Workloads, apis.DefaultWorkload(other))
+	f.deliver(5 * time.Second)
+}
+
 // The new image changes the claim in another workload first, and then only crashes in web.
 func TestChangeByTheSameImageInAnotherWorkloadCounts(t *testing.T) {
 	needs.Long(t)
@@ -384,17 +393,43 @@ func TestChangeByTheSameImageInAnotherWorkloadCounts(t *testing.T) {
 		withDataChecker(t, func(f *checkFixture) {
 			f.useClaim()
 			f.install()
-			other := f.web.DeepCopy()
-			other.Name, other.Spec.Template.Spec.Containers[0].Image = "other", image
-			other.Spec.Template.Labels = map[string]string{"app": "other"}
-			f.set.Workloads = append(f.set.Workloads, apis.DefaultWorkload(other))
-			f.deliver(5 * time.Second)
+			f.startOnSameClaim(image)
 			f.dataChecker.changeFile()
 			f.advance(5 * time.Second)
 			f.release("crash", 0)
 			f.expectOutcome(change)
 			_, checked := f.dataChecker.listings()
 			require.Equal(f, change != "", slices.Contains(checked, "other-0#2"), "the listing is as old as the time: %v", checked)
+		})
+	}
+}
+
+// The claim changes before web starts its retry. That is the good image's work, unless another workload has started the new image
+// during the retry.
+func TestRetryCountsOnlyTheStartsInOtherPodsSinceItBegan(t *testing.T) {
+	needs.Long(t)
+	for startsInRetry, change := range map[bool]string{false: "", true: fileChange} {
+		withDataChecker(t, func(f *checkFixture) {
+			state := func() string {
+				workloads := f.a.Status(f.Context()).Workloads
+				return workloads[len(workloads)-1].Status.Rollback.State // web comes after other
+			}
+			f.useClaim()
+			f.mainContainer().Lifecycle = &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 15}}}
+			f.install()
+			if !startsInRetry {
+				f.startOnSameClaim("new:crash")
+			}
+			f.release("crash", 0)
+			f.expectOutcome("")
+			f.await("the retry", func() bool { return state() == "Retry" })
+			if startsInRetry {
+				f.startOnSameClaim("new:crash")
+			}
+			require.Equal(f, "main=app:1", f.images("web-0"))
+			f.dataChecker.changeFile()
+			f.await("the end of the retry", func() bool { return state() != "Retry" })
+			f.expectOutcome(change)
 		})
 	}
 }

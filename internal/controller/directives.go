@@ -85,28 +85,27 @@ func (p *director) WithDirectives(
 		slices.Sort(outdated)
 	}
 	directives.Outdated = slices.Compact(outdated)
-	for i := range directives.Checks {
-		first := p.firstStartInOtherPod(instance, directives.Checks[i].Container)
-		directives.Checks[i].Since, directives.Checks[i].Listing = first.Since, first.Listing
+	for i, request := range directives.Checks {
+		directives.Checks[i] = p.withFirstStartInOtherPod(instance, request)
 	}
 	return pod.WithDirectives(next, directives)
 }
 
-// firstStartInOtherPod returns the baseline for [pod.CheckRequest.Since]. A server and its workers often share an image and a claim, and
-// whichever starts first migrates the data.
-func (p *director) firstStartInOtherPod(instance *podmanager.Instance, container string) (first pod.Baseline) {
-	image := instance.Report.Record.Container(container).Baseline.Image
+// withFirstStartInOtherPod fills in [pod.CheckRequest.Since]. A server and its workers often share an image and a claim, and whichever
+// starts first migrates the data.
+func (p *director) withFirstStartInOtherPod(instance *podmanager.Instance, request pod.CheckRequest) pod.CheckRequest {
+	image := instance.Report.Record.Container(request.Container).Baseline.Image
 	for _, other := range p.pods.Instances {
 		if other == instance || image == "" || !pod.ShareDurableVolume(instance.Pod, other.Pod) {
 			continue
 		}
 		for _, c := range other.Report.Record.Containers {
-			if c.Baseline.Image == image && pod.Earliest(first.Since, c.Baseline.Since) != first.Since {
-				first = c.Baseline
+			if b := c.Baseline; b.Image == image && !b.Since.Before(request.RetriedAt) && pod.Earliest(request.Since, b.Since) != request.Since {
+				request.Since, request.Listing = b.Since, b.Listing
 			}
 		}
 	}
-	return first
+	return request
 }
 
 // isReplaced reports whether a CRI container is gone, or is no longer the latest instance of its container.

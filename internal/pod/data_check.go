@@ -64,6 +64,8 @@ type CheckRequest struct {
 	// count too. Listing belongs to that start.
 	Since   Timestamp `json:"since,omitzero"`
 	Listing Listing   `json:"listing,omitzero"`
+	// RetriedAt is set in a retry. Earlier starts in other pods do not count, because the good revision has served on their data.
+	RetriedAt Timestamp `json:"-"`
 }
 
 // CheckResult is how far a worker has come with a [CheckRequest].

@@ -156,13 +156,16 @@ func (j *judge) findChecked(check pendingCheck, name string) Container {
 func (rs *ReleaseState) checkRequestsOf(podName string) (requests []pod.CheckRequest) {
 	good := rs.LastGood()
 	for _, name := range rs.Checking[podName] {
-		var images []string
+		request := pod.CheckRequest{Container: name}
+		if rs.State == Retry {
+			request.RetriedAt = rs.Observed.Since
+		}
 		if !slices.ContainsFunc(good.PendingChecks, func(c pendingCheck) bool { return c.Pod == podName && slices.Contains(c.KeptImage, name) }) {
 			for _, start := range good.predecessorsOf(name) {
-				images = union(images, []string{cmp.Or(start.ImageID, start.Image)})
+				request.GoodImages = union(request.GoodImages, []string{cmp.Or(start.ImageID, start.Image)})
 			}
 		}
-		requests = append(requests, pod.CheckRequest{Container: name, GoodImages: images})
+		requests = append(requests, request)
 	}
 	return requests
 }

@@ -53,8 +53,6 @@ func (d *dataRollbacks) retryWithoutRestore() {
 	d.claim.faults.atEvent = map[string]func(){"ClaimCopied": d.runJob}
 	next := d.r.newBuild(qualityCrash)
 	w.dataChanges.readingBuilds[next.build] = true
-	// Each check reaches back to the start of the Job, so a write of the good revision would prevent the rollback of a retry.
-	w.dataChanges.readingBuilds[d.r.served.build] = true
 	d.publish(next)
 	w.run(w.now + w.between(5*time.Minute, 15*time.Minute))
 	d.restart()
