@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/controller/containerstate"
 	"nodelet.dev/nodelet/internal/controller/hotupgrade"
@@ -33,11 +34,9 @@ func (p *PodState) Observe(view PodView) {
 	for _, c := range view.Observed.Containers {
 		p.LastStart = pod.Latest(p.LastStart, c.StartedAt)
 	}
-	for _, cond := range view.Status.Conditions {
-		if cond.Type == corev1.PodReady {
-			p.Ready = cond.Status == corev1.ConditionTrue && !view.Record.PassedEarly(view.Pod)
-			p.Since = pod.Latest(cond.LastTransitionTime.Time, p.ReadySince.Wall)
-		}
+	if cond := podutil.GetPodReadyCondition(*view.Status); cond != nil {
+		p.Ready = cond.Status == corev1.ConditionTrue && !view.Record.PassedEarly(view.Pod)
+		p.Since = pod.Latest(cond.LastTransitionTime.Time, p.ReadySince.Wall)
 	}
 	for _, list := range [][]corev1.ContainerStatus{view.Status.InitContainerStatuses, view.Status.ContainerStatuses} {
 		for i := range list {
