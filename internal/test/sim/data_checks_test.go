@@ -15,6 +15,9 @@ func TestDataChecks(t *testing.T) {
 	needs.Long(t)
 	runSeeds(t, defaultSeeds/5, withDataChecks(t))
 	runSeed(t, t.Name(), 1173, withDataChecks(t)) // the plan that first starts the new image is dropped, because an inspection hangs
+	// Evictions start the deadline again, once and twice.
+	runSeed(t, t.Name(), 495611864, withDataChecks(t))
+	runSeed(t, t.Name(), 495611853, withDataChecks(t))
 }
 
 func withDataChecks(t *testing.T) func(*simulation, uint64) {

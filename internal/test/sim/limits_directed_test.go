@@ -165,6 +165,34 @@ func (r *releases) stalledTrial() {
 	r.expectServing("bad release")
 }
 
+// A release gives its sidecar a new value, and the pull for the start of its own build hangs until the sidecar has passed its trial.
+func (r *releases) lateRelease() {
+	w := r.w
+	r.app = application{kind: statefulSet, replicas: 1, reader: otherContainer, injectsProxy: true, restartOnChange: true}
+	r.install()
+	w.run(w.now + trialPeriod)
+	next := r.edit(qualityCrash)
+	r.publishWithoutFaults(next)
+	w.await("INV-44", "the image is pulled for the update", time.Minute, func() bool { return w.node.presentImages[next.build] })
+	w.node.stallCalls("pull image "+next.build, trialPeriod+time.Minute)
+	w.run(w.node.stall.until)
+	r.expectServing("bad release")
+}
+
+// A bad edit of a mounted file restarts nothing. The next release fails during an outage, in which the good revision fails too.
+func (r *releases) unstartedFile() {
+	w := r.w
+	r.installSettled(application{kind: daemonSet, mounted: true})
+	edited := r.served
+	edited.value = qualityCrash + "-file"
+	r.publishWithoutFaults(edited)
+	w.run(w.now + time.Minute)
+	r.outage = dependencyOutage{until: w.now + 2*time.Minute, exits: true}
+	r.publishWithoutFaults(r.newBuild(qualityCrash))
+	w.run(r.outage.until)
+	r.expectServing("bad release")
+}
+
 // A container restarts with an edited value, while the other container of its pod cannot start.
 func (r *releases) postponedStart() {
 	w := r.w

@@ -25,6 +25,8 @@ const (
 	limitInterruptedRetry       limit = "interrupted retry"
 	limitLongBackoff            limit = "long back-off"
 	limitStalledTrial           limit = "stalled trial"
+	limitLateRelease            limit = "late release"
+	limitUnstartedFile          limit = "unstarted file"
 	limitPostponedStart         limit = "postponed start"
 	limitClockBackAndForth      limit = "clock set back and forth"
 )
@@ -54,6 +56,8 @@ func limitCases(t *testing.T) map[limit]limitCase {
 		limitInterruptedRetry:       releaseCase(t, (*releases).interruptedRetry),
 		limitLongBackoff:            releaseCase(t, (*releases).longBackoff),
 		limitStalledTrial:           releaseCase(t, (*releases).stalledTrial),
+		limitLateRelease:            releaseCase(t, (*releases).lateRelease),
+		limitUnstartedFile:          releaseCase(t, (*releases).unstartedFile),
 		limitPostponedStart:         releaseCase(t, (*releases).postponedStart),
 		limitClockBackAndForth:      releaseCase(t, func(r *releases) { r.changeBetweenClockSteps(-time.Hour, time.Hour) }),
 	}

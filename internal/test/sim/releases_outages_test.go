@@ -20,6 +20,7 @@ func TestBadReleasesStayRolledBackAfterOutages(t *testing.T) {
 	runSeeds(t, defaultSeeds/4, with)
 	runSeed(t, t.Name(), 978769209, with) // the last retry of a late crash comes after turnsBound
 	runSeed(t, t.Name(), 662101517, with) // a hanging pull in the first pod must not lengthen the deadline of the SidecarSet
+	runSeed(t, t.Name(), 495611850, with) // the limit "unstarted file"
 }
 
 func withOutages(t *testing.T, round func(*releases)) func(*simulation, uint64) {
@@ -140,9 +141,34 @@ func (r *releases) countCrashWithoutBackend(c *container, crashesLate bool) {
 	}
 }
 
-// badReleaseMayPass reports whether a release could not crash three times in its trial. Only the user can then replace it.
+// badReleaseMayPass reports whether a limit lets a bad release, or a part of it, into the good revision. Only the user can then replace it.
 func (r *releases) badReleaseMayPass() bool {
-	return r.w.exempts(limitLongBackoff, r.reachedLongestBackoff()) || r.w.exempts(limitStalledTrial, r.trialWasStalled())
+	return r.w.exempts(limitLongBackoff, r.reachedLongestBackoff()) || r.w.exempts(limitStalledTrial, r.trialWasStalled()) ||
+		r.w.exempts(limitLateRelease, r.sidecarPassedFirst()) || r.w.exempts(limitUnstartedFile, r.goodGotUnstartedFile())
+}
+
+// sidecarPassedFirst is the limit "late release" in INVARIANTS.md.
+func (r *releases) sidecarPassedFirst() bool {
+	sidecar, build := r.firstStartOfRelease(r.declared.value), r.firstStartOfRelease(r.declared.build)
+	return r.app.injectsProxy && sidecar != nil && build != nil && build.startedAt-sidecar.startedAt >= trialPeriod
+}
+
+// goodGotUnstartedFile is the limit "unstarted file" in INVARIANTS.md.
+func (r *releases) goodGotUnstartedFile() bool {
+	return r.unstartedValue != "" && r.firstStartOfRelease(r.unstartedValue) != nil
+}
+
+// firstStartOfRelease returns the first run since the last release that has the given build or value, or nil.
+func (r *releases) firstStartOfRelease(buildOrValue string) (first *run) {
+	for _, uid := range r.w.oracle.order {
+		for _, next := range r.w.oracle.pod(uid).runs {
+			matches := next.c.build() == buildOrValue || next.c.value == buildOrValue
+			if matches && next.startedAt >= r.trials.releasedAt && (first == nil || next.startedAt < first.startedAt) {
+				first = next
+			}
+		}
+	}
+	return first
 }
 
 // trialWasStalled is the limit "stalled trial" in INVARIANTS.md.

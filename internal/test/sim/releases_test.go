@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/controller/workload"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/test/needs"
 )
@@ -33,6 +34,7 @@ func TestReleasesThatChangeSidecarSets(t *testing.T) {
 	runSeed(t, t.Name(), 34, with)
 	// A cancelled call creates its sandbox late, and the next pod adopts that sandbox.
 	runSeed(t, t.Name(), 712653409, with)
+	runSeed(t, t.Name(), 495611835, with) // the start of the first install hangs
 }
 
 // TestReleasesThatConfigureSidecar also gives an injected proxy a new value with each release. Only that release may have it.
@@ -46,6 +48,7 @@ func TestReleasesThatConfigureSidecar(t *testing.T) {
 	runSeed(t, t.Name(), 589465440, with) // a restart of the old sidecar is interrupted, and its container is removed
 	runSeed(t, t.Name(), 589465476, with) // the runtime loses the new sidecar before its start
 	runSeed(t, t.Name(), 589465577, with) // the new sidecar's start is blocked for a moment
+	runSeed(t, t.Name(), 495611847, with) // the limit "late release"
 }
 
 func withConfiguredSidecar(t *testing.T) func(*simulation, uint64) {
@@ -138,6 +141,8 @@ type releases struct {
 	startWasPostponed bool
 	// crashesWithoutBackend counts by pod name how often a release of qualityLate has crashed because the backend was not ready.
 	crashesWithoutBackend map[string]int
+	// unstartedValue is a bad value that was mounted in running containers until the next release, and has not failed. It may be "".
+	unstartedValue string
 	// disturbedUntil is when the faults of the runtime end that came with the last release.
 	disturbedUntil simTime
 }
@@ -166,6 +171,11 @@ func (r *releases) install() {
 	r.publish(r.served)
 	r.w.startAgent()
 	r.expectServing("first install")
+	// A program may serve while the call that starts it hangs. There is no good revision until the agent has seen it available.
+	r.w.await("INV-44", "the first install becomes the good revision", releaseBound, func() bool {
+		lacksGood := func(p workload.Progress) bool { return len(p.State.Rollout.ReleaseState.Good) == 0 }
+		return !slices.ContainsFunc(r.w.stalls.published.Workloads, lacksGood)
+	})
 }
 
 func (r *releases) releaseAny() {
@@ -283,6 +293,9 @@ func (r *releases) newBuild(quality string) release {
 
 func (r *releases) publish(next release) {
 	r.w.logf("the user releases %+v with backend %s", next, r.backendImage)
+	if r.app.mounted && !strings.HasPrefix(r.declared.value, qualityGood) && !r.trials.hasFailure {
+		r.unstartedValue = r.declared.value
+	}
 	r.failed = r.failed && next.sameManifests(r.declared) || next != r.served
 	r.declared, r.trials.releasedAt, r.startWasPostponed = next, r.w.now, false
 	r.crashesWithoutBackend = map[string]int{}

@@ -22,6 +22,8 @@ type trialCheck struct {
 	// mustPass is set while a release serves again that has failed by crashing after it was available. The next release would
 	// not make it the good revision.
 	mustPass bool
+	// hasFailure is set while the agent reports a failed release.
+	hasFailure bool
 }
 
 // arrivedAt returns when the last release reached the agent. A container can start from a moved tag before the agent has read the
@@ -32,7 +34,7 @@ func (r *releases) onStatus(s controller.Status) {
 	if r == nil || r.releasesInHaste {
 		return
 	}
-	r.trials.mustPass = false
+	r.trials.mustPass, r.trials.hasFailure = false, false
 	for _, w := range s.Workloads {
 		r.checkTrial(w.Key.Name, w.State.Rollout.ReleaseState)
 	}
@@ -50,6 +52,7 @@ func (r *releases) checkTrial(owner string, h revision.ReleaseState) {
 	}
 	r.startWasPostponed = r.startWasPostponed || h.State == revision.Postponed && h.Desired.Template == h.LastGood().Template
 	k, now := &r.trials, r.w.now
+	k.hasFailure = k.hasFailure || h.Failure != nil
 	if h.Candidate != nil && h.Release.EarlierFailure != nil && len(h.CrashedLate) > 0 {
 		k.mustPass = true
 	}

@@ -254,19 +254,20 @@ func (r *rollouts) createdWithBrokenSidecar(p *rolloutPod) bool {
 }
 
 // failedSidecarTrialByItself is the exemption for the limit "blamed sidecar" of INV-21. It reports whether a pod's application
-// or native sidecar keeps exiting, and the pod was created with the newest version of a SidecarSet that has announced a rollback.
+// or native sidecar keeps exiting, or it gets no sandbox, and the pod was created with the newest version of a SidecarSet that has
+// announced a rollback. Only the missing sandbox postpones the revision.
 func (r *rollouts) failedSidecarTrialByItself(p *rolloutPod) bool {
 	keepsExiting := func(c corev1.Container) bool { return !runScriptFor(&c, len(c.Args)).forever }
 	sidecarKeepsExiting := func(c corev1.Container) bool { return pod.IsSidecar(&c) && keepsExiting(c) }
-	isBlamed := func(s *desiredSet) bool {
+	spec := &p.submitted.Spec
+	failsByItself := slices.ContainsFunc(spec.Containers, keepsExiting) || slices.ContainsFunc(spec.InitContainers, sidecarKeepsExiting)
+	lacksSandbox := !slices.ContainsFunc(r.w.node.sandboxes, func(s *sandbox) bool { return s.UID == p.uid && s.Ready })
+	return slices.ContainsFunc(r.sets, func(s *desiredSet) bool {
 		postponed, announced := r.postponed[s.name]
 		initial := p.history(s.name).initial
 		createdWithNewest := initial != nil && sameContainers(initial, r.delivered[s.name])
-		return announced && !postponed && createdWithNewest
-	}
-	spec := &p.submitted.Spec
-	failsByItself := slices.ContainsFunc(spec.Containers, keepsExiting) || slices.ContainsFunc(spec.InitContainers, sidecarKeepsExiting)
-	return failsByItself && slices.ContainsFunc(r.sets, isBlamed)
+		return announced && createdWithNewest && (postponed && lacksSandbox || !postponed && failsByItself)
+	})
 }
 
 // cannotReturnUnderNotUpdate is the exemption for the limit "rollback under NotUpdate" of INV-21. It reports whether a failed hot

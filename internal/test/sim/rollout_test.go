@@ -60,6 +60,7 @@ func TestRollouts(t *testing.T) {
 	runSeed(t, t.Name(), 712653341, withRollouts) // a failed rollback leaves slots of different revisions
 	runSeed(t, t.Name(), 17916562, withRollouts)  // the image of the good revision is gone, and cannot be pulled
 	runSeed(t, t.Name(), 662101365, withRollouts) // a slot keeps the image of another revision than its pod's
+	runSeed(t, t.Name(), 495611794, withRollouts) // a SidecarSet is blamed for a sandbox that cannot be created
 	runSeed(t, t.Name(), 495611868, withRollouts) // the clock is set back before a hot upgrade
 	runSeed(t, t.Name(), 495611776, withRollouts) // the same, with a restart of the agent
 	// A hot upgrade fails and must not be repeated at once. The planted fault sidecarset/rolled-back-revision-retried needs such a run.

@@ -37,6 +37,8 @@ type undoneRelease struct {
 	state string
 	// objects names the release's object, and the objects for which it may wait. One of them must have a problem.
 	objects []string
+	// isEvicted means that an eviction has stopped the deadline, which starts again when the pod resumes.
+	isEvicted bool
 }
 
 func (w *simulation) checkStalls() {
@@ -51,7 +53,7 @@ func (w *simulation) checkStalls() {
 	}
 	for _, release := range slices.Concat(w.undoneWorkloads(), w.rollouts.undoneSets()) {
 		since, isKnown := before[release.state]
-		if !isKnown {
+		if !isKnown || release.isEvicted && w.hasProblem(release.objects) {
 			since = w.now
 		}
 		c.since[release.state] = since
@@ -82,13 +84,13 @@ func (w *simulation) undoneWorkloads() (out []undoneRelease) {
 	unfinished := []string{apps.ReasonUpdating, apps.ReasonProgressDeadlineExceeded, apps.ReasonRolledBack}
 	for _, p := range w.stalls.published.Workloads {
 		deployment, isDeployment := p.Object.(*appsv1.Deployment)
-		isPaused := isDeployment && deployment.Spec.Paused
+		isPaused, isEvicted := isDeployment && deployment.Spec.Paused, false
 		for _, owned := range p.OwnedPods {
-			isPaused = isPaused || owned.Stopped
+			isPaused, isEvicted = isPaused || owned.Stopped, isEvicted || owned.Evicted
 		}
 		if st := p.Status; slices.Contains(unfinished, st.Reason) && !isPaused {
 			state := fmt.Sprintf("%s is %s, with %d pods of revision %s", p.Key, st.Reason, st.Updated, st.Revision)
-			out = append(out, undoneRelease{state, []string{p.Key.String()}})
+			out = append(out, undoneRelease{state: state, objects: []string{p.Key.String()}, isEvicted: isEvicted})
 		}
 	}
 	return out
@@ -118,7 +120,7 @@ func (r *rollouts) undoneSets() (out []undoneRelease) {
 			}
 		}
 		if len(behind) > s.partition(matched) {
-			out = append(out, undoneRelease{fmt.Sprintf("%v lack %s", behind, s), []string{"sidecarset/" + s.name}})
+			out = append(out, undoneRelease{state: fmt.Sprintf("%v lack %s", behind, s), objects: []string{"sidecarset/" + s.name}})
 		}
 	}
 	return out
