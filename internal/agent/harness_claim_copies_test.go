@@ -161,15 +161,6 @@ func (d *dataFixture) release(tag string, wait time.Duration) {
 	d.applyFor(wait)
 }
 
-func (d *dataFixture) status() apps.Status {
-	for _, w := range d.a.Status(d.Context()).Workloads {
-		if w.Name == d.web.Name {
-			return w.Status
-		}
-	}
-	return apps.Status{}
-}
-
 // expectData checks the workload's status, and the state and the schema of each directory that nodelet claims lists.
 func (d *dataFixture) expectData(reason, want string) {
 	d.Helper()

@@ -126,6 +126,18 @@ func (r *rolloutFixture) setNeighbour(image string, edit func(*corev1.Container)
 	r.set.Workloads = []apps.Object{apis.DefaultWorkload(db)}
 }
 
+// status returns the status of web.
+func (r *rolloutFixture) status() apps.Status {
+	for _, w := range r.a.Status(r.Context()).Workloads {
+		if w.Name == r.web.Name {
+			return w.Status
+		}
+	}
+	return apps.Status{}
+}
+
+func (r *rolloutFixture) rollbackState() string { return r.status().Rollback.State }
+
 // forEachStrategyWith runs a test on a Deployment with one pod, for each way in which a release can reach that pod.
 func forEachStrategyWith(t *testing.T, programs map[string]fakecri.Program, test func(r *rolloutFixture)) {
 	t.Helper()

@@ -410,10 +410,6 @@ func TestRetryCountsOnlyTheStartsInOtherPodsSinceItBegan(t *testing.T) {
 	needs.Long(t)
 	for startsInRetry, change := range map[bool]string{false: "", true: fileChange} {
 		withDataChecker(t, func(f *checkFixture) {
-			state := func() string {
-				workloads := f.a.Status(f.Context()).Workloads
-				return workloads[len(workloads)-1].Status.Rollback.State // web comes after other
-			}
 			f.useClaim()
 			f.mainContainer().Lifecycle = &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 15}}}
 			f.install()
@@ -422,13 +418,13 @@ func TestRetryCountsOnlyTheStartsInOtherPodsSinceItBegan(t *testing.T) {
 			}
 			f.release("crash", 0)
 			f.expectOutcome("")
-			f.await("the retry", func() bool { return state() == "Retry" })
+			f.await("the retry", func() bool { return f.rollbackState() == "Retry" })
 			if startsInRetry {
 				f.startOnSameClaim("new:crash")
 			}
 			require.Equal(f, "main=app:1", f.images("web-0"))
 			f.dataChecker.changeFile()
-			f.await("the end of the retry", func() bool { return state() != "Retry" })
+			f.await("the end of the retry", func() bool { return f.rollbackState() != "Retry" })
 			f.expectOutcome(change)
 		})
 	}

@@ -38,7 +38,7 @@ func TestReleaseThatPassesIsNeverChecked(t *testing.T) {
 		f.applyImage("2")
 		f.crash("web-0")
 		f.advance(11 * time.Minute)
-		require.Equal(f, "Settled", f.a.Status(f.Context()).Workloads[0].Status.Rollback.State)
+		require.Equal(f, "Settled", f.rollbackState())
 		require.Zero(f, f.dataChecker.checkCount())
 	})
 }

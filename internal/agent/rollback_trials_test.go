@@ -31,10 +31,6 @@ func lateCrashes() map[string]fakecri.Program {
 	}}
 }
 
-func (r *rolloutFixture) rollbackState() string {
-	return r.a.Status(r.Context()).Workloads[0].Status.Rollback.State
-}
-
 func TestReleaseOfValuesKeepsItsTrialInEveryPod(t *testing.T) {
 	needs.Long(t)
 	for name, prepare := range map[string]func(r *rolloutFixture){

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -131,7 +132,7 @@ func (d *scriptedScenario) recoveryDuringPull() {
 // installSettled installs an application with one pod, and waits until no trial or fault is left.
 func (r *releases) installSettled(app application) {
 	r.app = app
-	r.app.replicas, r.app.reader = 1, releasedContainer
+	r.app.replicas, r.app.reader = 1, cmp.Or(app.reader, releasedContainer)
 	r.install()
 	r.w.run(r.w.now + trialPeriod)
 }
@@ -168,9 +169,7 @@ func (r *releases) stalledTrial() {
 // A release gives its sidecar a new value, and the pull for the start of its own build hangs until the sidecar has passed its trial.
 func (r *releases) lateRelease() {
 	w := r.w
-	r.app = application{kind: statefulSet, replicas: 1, reader: otherContainer, injectsProxy: true, restartOnChange: true}
-	r.install()
-	w.run(w.now + trialPeriod)
+	r.installSettled(application{kind: statefulSet, reader: otherContainer, injectsProxy: true, restartOnChange: true})
 	next := r.edit(qualityCrash)
 	r.publishWithoutFaults(next)
 	w.await("INV-44", "the image is pulled for the update", time.Minute, func() bool { return w.node.presentImages[next.build] })

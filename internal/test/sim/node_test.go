@@ -86,6 +86,16 @@ func (m *nodeModel) sandbox(id string) *sandbox {
 	return nil
 }
 
+// readySandbox returns a ready sandbox of a pod, or nil.
+func (m *nodeModel) readySandbox(uid types.UID) *sandbox {
+	for _, s := range m.sandboxes {
+		if s.UID == uid && s.Ready {
+			return s
+		}
+	}
+	return nil
+}
+
 func (m *nodeModel) container(id string) *container {
 	for _, c := range m.containers {
 		if c.ID == id {

@@ -250,12 +250,8 @@ func (r *rollouts) blockedByOtherSet(k *worker, s *desiredSet) bool {
 
 // initializing reports whether a pod has no ready sandbox or cannot finish initialization.
 func (r *rollouts) initializing(k *worker) bool {
-	for _, sb := range r.w.node.sandboxes {
-		if sb.UID == k.uid && sb.Ready {
-			return r.w.stillInitializing(k, sb)
-		}
-	}
-	return true
+	sb := r.w.node.readySandbox(k.uid)
+	return sb == nil || r.w.stillInitializing(k, sb)
 }
 
 func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {

@@ -261,7 +261,7 @@ func (r *rollouts) failedSidecarTrialByItself(p *rolloutPod) bool {
 	sidecarKeepsExiting := func(c corev1.Container) bool { return pod.IsSidecar(&c) && keepsExiting(c) }
 	spec := &p.submitted.Spec
 	failsByItself := slices.ContainsFunc(spec.Containers, keepsExiting) || slices.ContainsFunc(spec.InitContainers, sidecarKeepsExiting)
-	lacksSandbox := !slices.ContainsFunc(r.w.node.sandboxes, func(s *sandbox) bool { return s.UID == p.uid && s.Ready })
+	lacksSandbox := r.w.node.readySandbox(p.uid) == nil
 	return slices.ContainsFunc(r.sets, func(s *desiredSet) bool {
 		postponed, announced := r.postponed[s.name]
 		initial := p.history(s.name).initial
