@@ -86,6 +86,7 @@ func (d *dataFixture) database(tag string, migration time.Duration) fakecri.Prog
 		if slices.Contains(p.Command, "infinity") {
 			return idle(ctx, p)
 		}
+		defer time.Sleep(time.Millisecond) // no exit in the virtual instant of the start; see succeedSoon
 		schema, ready := d.path(d.claim, "schema"), d.path(d.claim, "ready")
 		found, err := os.ReadFile(schema)
 		if tag == "1" && err == nil && string(found) != tag || d.hasOutage() || d.storeSchema(tag) != nil {
